@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package test test-long test-parity test-clients torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package image test test-long test-parity test-clients test-kubernetes torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
 
 run: build
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
@@ -16,6 +16,11 @@ build:
 package:
 	scripts/install-deps.sh
 	scripts/package.sh
+
+# Two container images in dist/: ours, and a drop-in for etcd's (docs/getting-started/installation.md).
+image:
+	scripts/install-deps.sh
+	scripts/image.sh
 
 test:
 	scripts/install-deps.sh
@@ -37,6 +42,11 @@ test-parity:
 # etcd's own Go client, from Debian's packages.
 test-clients: build
 	Tests/clients/run.sh $(ARGS)
+
+# kubeadm, a migration and the Helm chart, with real kubelets. Needs root (Tests/kubernetes/README.md).
+test-kubernetes:
+	scripts/install-deps.sh
+	Tests/kubernetes/run.sh $(ARGS)
 
 # Kills, freezes and cuts off real members under load for SECONDS; SEED repeats a run.
 torture: build
@@ -80,4 +90,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-package bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-package .build-image .build-kubernetes bin dist

@@ -1,4 +1,4 @@
-// The packaged program: moonctl by that name and as etcdctl, the server by any other (scripts/package.sh).
+// The packaged program: moonctl by that name and as etcdctl, the server by any other (scripts/link-program.sh).
 #include <string.h>
 
 int moonctl_main(int count, char **arguments);

@@ -5,6 +5,7 @@
 #   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus, etcd 3.4 in
 #                               .build-etcd, rsyslog in .build-rsyslog, and proxies in .build-nginx and .build-haproxy
 #   install-deps.sh --package   what scripts/package.sh needs besides
+#   install-deps.sh --image     what scripts/image.sh needs besides
 #   install-deps.sh PACKAGE...  these packages
 set -euo pipefail
 
@@ -14,10 +15,13 @@ build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libcrypt
 test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4)
 
 packing=(debhelper python3)
+# The images take their authorities, OpenSSL's settings and the time zones from this system.
+image=(umoci binutils ca-certificates openssl tzdata)
 
 case "${1:-}" in
     "") wanted=("${build[@]}") ;;
     --package) wanted=("${packing[@]}") ;;
+    --image) wanted=("${image[@]}") ;;
     --test) wanted=("${test[@]}") ;;
     *) wanted=("$@") ;;
 esac

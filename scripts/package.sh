@@ -4,9 +4,6 @@
 #   package.sh              builds first
 #   package.sh --no-build   packs what was built last
 #
-# Server and client are one program here, whose name decides what it is. They share most of their code, the Swift
-# runtime and Foundation, so this nearly halves the size.
-#
 # The package is made with debhelper, which knows how Debian starts, upgrades and removes services. It packs finished
 # programs, because Debian has no Swift to build them.
 set -euo pipefail
@@ -37,12 +34,7 @@ cp deploy/prometheus/{alerts,recording}.yml deploy/grafana/moonraft.json "$sourc
 cp config/*.toml "$source/config/"
 cp -r deploy/proxies "$source/config/"
 mkdir "$source/bin"
-products=.build-release/release
-sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonctl.product/Objects.LinkFileList" \
-    >"$work/objects"
-clang -O2 -c deploy/program.c -o "$work/program.o"
-swiftc -static-stdlib -emit-executable -o "$source/bin/moonraft" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
-    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz 2>"$work/linker.log" || { cat "$work/linker.log"; exit 1; }
+scripts/link-program.sh "$source/bin/moonraft"
 ln -s moonraft "$source/bin/moonctl"
 
 # ---- man pages and completions, by swift-argument-parser ----
@@ -71,8 +63,9 @@ END
 }
 
 # ---- dist/ ----
-rm -rf dist
-mkdir dist
+mkdir -p dist
+# The images are the work of scripts/image.sh.
+find dist -mindepth 1 ! -name '*.oci.tar' -delete
 mv "$work/moonraft_${version}_$architecture.deb" "$work/moonraft-dbgsym_${version}_$architecture.deb" dist/
 rm -f "$work"/moonraft_*.{buildinfo,changes}
 
@@ -93,7 +86,6 @@ archive() { # FILE FOLDER NAME...
 }
 archive "dist/$name.tar.gz" "$work" "$name"
 archive "dist/$name-symbols.tar.gz" "$symbols" .build-id
-cp deploy/container/* dist/
-(cd dist && sha256sum -- * >SHA256SUMS)
+(cd dist && sha256sum -- *.deb *.tar.gz >SHA256SUMS)
 rm -rf "${work:?}/$name"
 ls -l dist

@@ -278,21 +278,15 @@ say "the image"
 command -v buildah >/dev/null || scripts/install-deps.sh buildah
 images() { buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs "$@"; }
 rm -rf "$work/images" "$work/images.run"
-container="$(images from scratch)"
-images add --quiet "$container" "$pristine" / >/dev/null
-images commit --quiet "$container" docker.io/library/debian:bookworm-slim >/dev/null
-images bud --isolation chroot --pull=never --format docker --tag moonraft dist >"$work/image.log" 2>&1 ||
-    { cat "$work/image.log"; fail "the image cannot be built"; }
-container="$(images from --pull=never localhost/moonraft)"
+scripts/image.sh --no-build
+container="$(images from --quiet "oci-archive:$(ls dist/moonraft-[0-9]*.oci.tar)")"
 run() {
     inside buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs run --isolation chroot \
         "$container" -- "$@"
 }
-run moonraft --name n1 2>"$work/image.log" &
-health="$(sed -n 's/^HEALTHCHECK.* CMD \[\(.*\)\]$/\1/p' deploy/container/Containerfile | tr -d '",')"
+run moonraft --config /etc/moonraft/moonraft.toml --name n1 2>"$work/image.log" &
 for _ in $(seq 20); do
-    # shellcheck disable=SC2086
-    if run $health 2>/dev/null; then healthy=yes; break; fi
+    if run moonctl endpoint health 2>/dev/null; then healthy=yes; break; fi
     sleep 0.5
 done
 [ "${healthy:-}" = yes ] || { cat "$work/image.log"; fail "the image is not healthy"; }

@@ -1,0 +1,327 @@
+# Copied from deploy/prometheus by scripts/render-manifests.sh. Do not edit.
+# Alerts for a Moonraft cluster, for Prometheus' `rule_files`. `runbook_url` leads to what to do about each. Replace
+# `docs/operating/runbook.md` by an address if your team reads the runbook elsewhere. deploy/README.md shows how to install this file.
+#
+# Rules written for etcd work as well: the series that they ask for have etcd's names and meaning. These use some that
+# etcd lacks: the lag of a follower, standing alarms, and the bytes in use, which are what the quota counts here.
+groups:
+  - name: moonraft-members
+    rules:
+      - alert: MoonraftMemberDown
+        expr: up{job=~".*(moonraft|etcd).*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond."
+          runbook_url: docs/operating/runbook.md#a-member-is-down
+
+      - alert: MoonraftNoQuorum
+        expr: >
+          2 * sum without (instance) (up{job=~".*(moonraft|etcd).*"})
+          <= count without (instance) (up{job=~".*(moonraft|etcd).*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No majority of the members responds, so nothing can be written."
+          runbook_url: docs/operating/runbook.md#no-leader
+
+      - alert: MoonraftNoLeader
+        expr: etcd_server_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no leader."
+          runbook_url: docs/operating/runbook.md#no-leader
+
+      - alert: MoonraftLeaderChanges
+        expr: max without (instance) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader changed {{ printf \"%.0f\" $value }} times in 15 minutes."
+          runbook_url: docs/operating/runbook.md#the-leader-changes-often
+
+      - alert: MoonraftHeartbeatsLate
+        expr: increase(etcd_server_heartbeat_send_failures_total[5m]) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} leads, but is too busy to send heartbeats on time."
+          runbook_url: docs/operating/runbook.md#the-leader-changes-often
+
+      - alert: MoonraftFollowerBehind
+        expr: moonraft_follower_lag_seconds > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.To }} is {{ humanizeDuration $value }} behind the leader."
+          runbook_url: docs/operating/runbook.md#a-follower-is-behind
+
+      - alert: MoonraftPeersSlow
+        expr: >
+          histogram_quantile(0.99,
+          sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs {{ humanizeDuration $value }} to reach member {{ $labels.To }}."
+          runbook_url: docs/operating/runbook.md#the-network-is-slow
+
+  - name: moonraft-requests
+    rules:
+      # A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So these two codes do not count on a
+      # member whose plugins have rejected a request. Plugins that fail have alerts of their own.
+      - alert: MoonraftRequestsFail
+        expr: >
+          sum by (job, instance, grpc_service, grpc_method) (
+          rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
+          or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
+          unless on (job, instance) moonraft_plugin_denies_total > 0))
+          > 0.05 * sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+      - alert: MoonraftRequestsSlow
+        expr: >
+          histogram_quantile(0.99,
+          sum by (job, instance, type, le) (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ humanizeDuration $value }} or more."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+      - alert: MoonraftProposalsFail
+        expr: rate(etcd_server_proposals_failed_total[15m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses {{ printf \"%.1f\" $value }} writes a second to timeouts or elections."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+  - name: moonraft-disk
+    rules:
+      - alert: MoonraftLogDiskSlow
+        expr: >
+          histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the syncs of {{ $labels.instance }}'s log take {{ humanizeDuration $value }} or more."
+          runbook_url: docs/operating/runbook.md#the-disk-is-slow
+
+      - alert: MoonraftDatabaseDiskSlow
+        expr: >
+          histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration $value }} or more."
+          runbook_url: docs/operating/runbook.md#the-disk-is-slow
+
+  - name: moonraft-space
+    rules:
+      - alert: MoonraftNoSpace
+        expr: moonraft_alarms{type="NOSPACE"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The alarm NOSPACE stands: nothing can be written but deletes."
+          runbook_url: docs/operating/runbook.md#the-database-is-full
+
+      - alert: MoonraftQuotaNearlyUsed
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes > 0.9 * etcd_server_quota_backend_bytes
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has used more than 90 % of its quota."
+          runbook_url: docs/operating/runbook.md#the-database-is-full
+
+      - alert: MoonraftQuotaSoonUsed
+        expr: >
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) > etcd_server_quota_backend_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will have used its quota in four hours."
+          runbook_url: docs/operating/runbook.md#the-database-is-full
+
+      - alert: MoonraftFileLargerThanContent
+        expr: >
+          etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes
+          and etcd_mvcc_db_total_size_in_bytes > 512e6
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "More than half of {{ $labels.instance }}'s database file is free space."
+          runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
+
+  - name: moonraft-process
+    rules:
+      - alert: MoonraftCorrupt
+        expr: moonraft_alarms{type="CORRUPT"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The alarm CORRUPT stands: members hold different data."
+          runbook_url: docs/operating/runbook.md#a-member-differs
+
+      - alert: MoonraftDatabaseDamaged
+        expr: moonraft_database_damaged == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.instance }} is damaged and has not been repaired."
+          runbook_url: docs/operating/runbook.md#a-database-is-damaged
+
+      - alert: MoonraftDatabaseRepaired
+        expr: increase(moonraft_database_repairs_total[1h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced a damaged database; check its disk."
+          runbook_url: docs/operating/runbook.md#a-database-is-damaged
+
+      - alert: MoonraftCertificateExpires
+        expr: moonraft_tls_certificate_expiry_seconds - time() < 14 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.name }} ({{ $labels.file }}) on {{ $labels.instance }} expires in {{ humanizeDuration $value }}."
+          runbook_url: docs/operating/runbook.md#a-certificate-expires
+
+      - alert: MoonraftCertificatesBroken
+        expr: moonraft_tls_files_broken == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new certificate files and keeps the old ones."
+          runbook_url: docs/operating/runbook.md#a-certificate-expires
+
+      - alert: MoonraftFilesNearlyUsed
+        expr: process_open_fds{job=~".*(moonraft|etcd).*"} > 0.8 * process_max_fds{job=~".*(moonraft|etcd).*"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} files and connections open, close to its limit."
+          runbook_url: docs/operating/runbook.md#too-many-open-files
+
+      - alert: MoonraftLogLinesDropped
+        expr: increase(moonraft_log_lines_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not write {{ printf \"%.0f\" $value }} lines of its log."
+          runbook_url: docs/operating/runbook.md#the-log-loses-lines
+
+      - alert: MoonraftPluginsMissing
+        expr: moonraft_plugin_set_loaded == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the plugins of the cluster and rejects requests."
+          runbook_url: docs/operating/runbook.md#plugins-are-missing
+
+      # A rejection is no error of a hook, so it does not count here.
+      - alert: MoonraftPluginFails
+        expr: sum by (job, instance, plugin, hook) (rate(moonraft_plugin_errors_total[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hook {{ $labels.hook }} of {{ $labels.plugin }} fails on {{ $labels.instance }}."
+          runbook_url: docs/operating/runbook.md#a-plugin-fails
+
+      - alert: MoonraftPluginUnhealthy
+        expr: moonraft_plugin_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem."
+          runbook_url: docs/operating/runbook.md#a-plugin-fails
+
+      - alert: MoonraftPluginsDiffer
+        expr: max without (member) (moonraft_plugin_differences) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has other plugins than another member."
+          runbook_url: docs/operating/runbook.md#members-have-different-plugins
+
+      - alert: MoonraftAuditFails
+        expr: moonraft_plugin_audit_failing == 1 or rate(moonraft_plugin_audit_refusals_total[5m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests because it cannot write their audit records."
+          runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
+
+      - alert: MoonraftPluginThreadStalled
+        expr: moonraft_plugin_thread_stall_seconds > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Audit records and change feeds on {{ $labels.instance }} wait for a stalled disk."
+          runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
+
+      - alert: MoonraftAuditGap
+        expr: increase(moonraft_plugin_audit_gaps_total[1h]) + increase(moonraft_plugin_audit_dropped_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost {{ printf \"%.0f\" $value }} audit records."
+          runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
+
+      - alert: MoonraftSinkFails
+        expr: increase(moonraft_plugin_sink_errors_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} could not write some of its lines."
+          runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
+
+      - alert: MoonraftFeedBehind
+        expr: moonraft_plugin_event_lag_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has been behind for 5 minutes."
+          runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
+
+      - alert: MoonraftFeedIncomplete
+        expr: increase(moonraft_plugin_event_gaps_total[1h]) + increase(moonraft_plugin_event_skipped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has left out changes."
+          runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
+
+      - alert: MoonraftReceiverAway
+        expr: moonraft_plugin_sink_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The sink {{ $labels.sink }} of {{ $labels.plugin }} on {{ $labels.instance }} cannot deliver."
+          runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+
+      - alert: MoonraftDeadLetters
+        expr: increase(moonraft_plugin_sink_dead_letters_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ printf \"%.0f\" $value }} lines of {{ $labels.plugin }} on {{ $labels.instance }} were given up."
+          runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+
+  - name: moonraft-backups
+    rules:
+      # One member makes the backups of a cluster, so the newest one counts.
+      - alert: MoonraftBackupsMissing
+        expr: >
+          time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds)
+          > 2 * max without (instance) (moonraft_backup_interval_seconds)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest backup was made {{ $value | humanizeDuration }} ago."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+
+      - alert: MoonraftBackupsFail
+        expr: increase(moonraft_backup_failures_total[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot make backups."
+          runbook_url: docs/operating/runbook.md#backups-are-missing

@@ -1,0 +1,125 @@
+{{/* The pod template of the members. Any change of it restarts them. */}}
+{{- define "moonraft.memberPod" -}}
+{{- $name := include "moonraft.fullname" . -}}
+{{- $peerTLS := ne .Values.tls.peers.source "none" -}}
+{{- $clientTLS := ne .Values.tls.clients.source "none" -}}
+{{- $packages := keys .Values.plugins.packages | sortAlpha -}}
+metadata:
+  labels:
+    {{- include "moonraft.memberLabels" . | nindent 4 }}
+    {{- with .Values.podLabels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  annotations:
+    checksum/settings: {{ include "moonraft.settings" . | sha256sum | quote }}
+    {{- with .Values.podAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- include "moonraft.pod" . | nindent 2 }}
+  # Must exceed cluster.stop-wait in the ConfigMap.
+  terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 30 }}
+  {{- if eq .Values.spread.nodes "required" }}
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "moonraft.memberLabels" . | nindent 14 }}
+  {{- else if eq .Values.spread.nodes "preferred" }}
+  affinity:
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels: {{- include "moonraft.memberLabels" . | nindent 16 }}
+  {{- end }}
+  {{- if ne .Values.spread.zones "none" }}
+  topologySpreadConstraints:
+    - topologyKey: topology.kubernetes.io/zone
+      maxSkew: 1
+      whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+      labelSelector:
+        matchLabels: {{- include "moonraft.memberLabels" . | nindent 10 }}
+  {{- end }}
+  containers:
+    - name: moonraft
+      {{- include "moonraft.container" . | nindent 6 }}
+      args: [--config, /etc/moonraft/moonraft.toml]
+      env:
+        # With this, `kubectl exec POD -- moonctl` needs no credentials.
+        - {name: MOONCTL_ENDPOINTS, value: "unix:/run/moonraft/admin.sock"}
+        {{- with .Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      ports:
+        - {name: client, containerPort: 2379}
+        - {name: peer, containerPort: 2380}
+        - {name: metrics, containerPort: 2381}
+      # A member with a large database may take ten minutes to start.
+      startupProbe:
+        httpGet: {path: /livez, port: metrics}
+        periodSeconds: 1
+        timeoutSeconds: 5
+        failureThreshold: 600
+      livenessProbe:
+        httpGet: {path: /livez, port: metrics}
+        periodSeconds: 10
+        timeoutSeconds: 5
+        failureThreshold: 6
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+        periodSeconds: 2
+        timeoutSeconds: 5
+        failureThreshold: 3
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/moonraft}
+        - {name: config, mountPath: /etc/moonraft, readOnly: true}
+        - {name: run, mountPath: /run/moonraft}
+        {{- if $peerTLS }}
+        - {name: peer-tls, mountPath: /etc/moonraft-tls/peers, readOnly: true}
+        {{- end }}
+        {{- if $clientTLS }}
+        - {name: client-tls, mountPath: /etc/moonraft-tls/clients, readOnly: true}
+        {{- end }}
+        {{- if .Values.backup.enabled }}
+        - {name: backups, mountPath: /var/backups/moonraft}
+        {{- end }}
+        {{- range $index, $package := $packages }}
+        - {name: plugin-{{ $index }}, mountPath: /etc/moonraft-plugins/{{ $package }}, readOnly: true}
+        {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumes:
+    - name: config
+      configMap: {name: {{ $name }}}
+    - name: run
+      emptyDir: {medium: Memory, sizeLimit: 1Mi}
+    {{- if $peerTLS }}
+    - name: peer-tls
+      secret: {secretName: {{ include "moonraft.peerSecret" . }}, defaultMode: 288}    # 0440
+    {{- end }}
+    {{- if $clientTLS }}
+    - name: client-tls
+      secret: {secretName: {{ include "moonraft.serverSecret" . }}, defaultMode: 288}    # 0440
+    {{- end }}
+    {{- if and .Values.backup.enabled .Values.backup.existingClaim }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ quote .Values.backup.existingClaim }}}
+    {{- end }}
+    {{- range $index, $package := $packages }}
+    {{- $source := get $.Values.plugins.packages $package }}
+    - name: plugin-{{ $index }}
+      configMap:
+        name: {{ quote $source.configMap }}
+        {{- with $source.items }}
+        items: {{- toYaml . | nindent 10 }}
+        {{- end }}
+    {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end -}}

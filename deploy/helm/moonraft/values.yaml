@@ -1,0 +1,157 @@
+# The number of members. Three survive the loss of one, and five the loss of two. A change restarts no pod.
+size: 3
+
+image:
+  # `make image` builds the image. Push it to your registry, and name it here.
+  repository: moonraft
+  # Empty means the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# The name of the StatefulSet, and the prefix of all other names. Empty means RELEASE-moonraft, or RELEASE if that
+# contains "moonraft".
+fullnameOverride: ""
+# The DNS domain of the Kubernetes cluster. Only certificates use it.
+clusterDomain: cluster.local
+
+# The volume of each member. Kubernetes rejects a change after the installation.
+storage:
+  size: 8Gi
+  # Empty means the default class.
+  className: ""
+
+# The Service for clients.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Each `source` is one of:
+#   helm          Helm generates a CA and certificates once, and keeps them in Secrets.
+#   secret        `secretName` names your Secret with tls.crt, tls.key and ca.crt.
+#   cert-manager  `issuerRef` names your issuer. It must fill in ca.crt.
+#   none          No TLS.
+tls:
+  # A peer certificate authorizes membership. Without TLS, every pod that reaches the peer port can pose as a member.
+  # Choose between `none` and the others before the installation, because the scheme is part of a member's identity.
+  peers:
+    source: helm
+    secretName: ""
+    issuerRef: {}
+  clients:
+    source: none
+    secretName: ""
+    issuerRef: {}
+    # More names for the certificate, such as that of a load balancer.
+    extraNames: []
+    # Accepts only clients with a certificate of the same CA.
+    requireCertificates: false
+    # With `source: secret` and `requireCertificates`: your Secret with the client certificate that applies `auth`.
+    rootSecretName: ""
+
+# Users and roles. A Job applies them after each installation and upgrade.
+auth:
+  # Enables authentication. Setting this back to false only removes the Job.
+  enabled: false
+  # Deletes users and roles that are not listed here.
+  prune: false
+  # For example:
+  #   app:
+  #     - {access: readwrite, prefix: /app/}
+  #     - {access: read, key: /motd}
+  roles: {}
+  # Helm generates each password once, and keeps it in the Secret FULLNAME-user-NAME. For example:
+  #   web: {roles: [app]}
+  #   shop: {roles: [app], passwordSecret: shop-login}    # your Secret, with the key "password"
+  #   batch: {roles: [app], noPassword: true}             # logs in with a certificate
+  users:
+    root:
+      roles: [root]
+
+plugins:
+  # The [[plugin]] tables of the configuration. A change restarts no pod. For example:
+  #   - name: key-validation
+  #     config: {rules: [{prefix: /app/, max_key_bytes: 512}]}
+  bindings: []
+  # Your own packages, each in a ConfigMap. A change of the ConfigMap restarts no pod. For example:
+  #   gate: {configMap: gate-plugin}
+  packages: {}
+
+backup:
+  enabled: false
+  interval: 1h
+  keep: 24
+  # Your claim that all members share, with the access mode ReadWriteMany. If this is empty, each member gets a second
+  # volume and keeps its own backups. Kubernetes accepts that only at the installation.
+  existingClaim: ""
+  size: 16Gi
+  className: ""
+
+# After the loss of the quorum: the name of the pod that continues alone at its next start.
+recovery:
+  survivor: ""
+
+# Restores a backup into the volume of the first member. No member runs while `file` is set.
+restore:
+  # The claim that holds the backup, and the path of the file in it.
+  claim: ""
+  file: ""
+
+# More settings, by section and key as in config/moonraft.toml. A change restarts the pods, one at a time. For example:
+#   compaction: {auto-retention: 1h}
+#   storage: {quota: 4GiB}
+settings: {}
+
+# How long a terminating member keeps voting while the quorum needs it. A smaller `size` reaches running pods only at
+# the kubelet's next sync, so this must exceed that delay, which is up to 90 seconds by default.
+stopWaitSeconds: 150
+
+# Both objects need the Prometheus Operator.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  # The rules cover all clusters that a Prometheus scrapes, so enable them in one release only.
+  prometheusRule:
+    enabled: false
+    labels: {}
+    # The address of your copy of the runbook.
+    runbookURL: docs/operating/runbook.md
+
+# Whether members run on different nodes and in different zones: required, preferred or none.
+spread:
+  nodes: preferred
+  zones: preferred
+
+# Lets a drain evict one member at a time.
+disruptionBudget:
+  enabled: true
+
+resources:
+  requests:
+    cpu: 100m
+    memory: 128Mi
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  # Otherwise the kubelet opens the data directory to the group at every start.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+# These apply to the members and to the Jobs.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# These apply to the members, for example to give a plugin a secret.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

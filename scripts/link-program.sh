@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Links server and client into one program, whose name decides what it is (deploy/program.c). They share most of their
+# code, the Swift runtime and Foundation, so this nearly halves the size. It links the last release build.
+#
+#   link-program.sh FILE
+set -euo pipefail
+program="$(realpath --canonicalize-missing "${1:?name the file to write}")"
+cd "$(dirname "$0")/.."
+
+products=.build-release/release
+work="$(mktemp --directory)"
+trap 'rm -rf "$work"' EXIT
+
+sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonctl.product/Objects.LinkFileList" \
+    >"$work/objects"
+clang -O2 -c deploy/program.c -o "$work/program.o"
+swiftc -static-stdlib -emit-executable -o "$program" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
+    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz 2>"$work/linker.log" ||
+    { cat "$work/linker.log"; exit 1; }
