@@ -2,7 +2,9 @@
 
 .PHONY: run cluster build package image test test-long test-parity test-clients test-kubernetes torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
 
-run: build
+run:
+	scripts/install-deps.sh
+	scripts/build.sh moonraft
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
 
 cluster: build
@@ -67,7 +69,7 @@ lint:
 	scripts/lint.sh
 
 format:
-	swift format --in-place --parallel --recursive Sources Tests Package.swift
+	swift format --in-place --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift
 
 bench: build
 	scripts/bench.sh $(ARGS)

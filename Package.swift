@@ -7,8 +7,12 @@ let hotPathSettings: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unche
 // ARCHITECTURE.md says what each target is for.
 let package = Package(
     name: "moonraft",
+    // For the client library, as grpc-swift requires. The programs run on Linux only.
+    platforms: [.macOS(.v15), .iOS(.v18), .tvOS(.v18), .watchOS(.v11), .visionOS(.v2)],
     products: [
-        .executable(name: "moonraft", targets: ["moonraft"]),
+        .library(name: "Moonraft", targets: ["Moonraft"]),
+        .library(name: "MoonraftTesting", targets: ["MoonraftTesting"]),
+        .executable(name: "moonraft", targets: ["MoonraftServer"]),
         .executable(name: "moonctl", targets: ["moonctl"]),
         .executable(name: "moonraft-sim", targets: ["moonraft-sim"]),
     ],
@@ -19,6 +23,14 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
+        .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
+        .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
+        .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.0"),
+        .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.0"),
+        .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
+        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2"),
+        .package(url: "https://github.com/apple/swift-system", from: "1.5.0"),
     ],
     targets: [
         // System: C code and system libraries.
@@ -57,7 +69,7 @@ let package = Package(
         .systemLibrary(
             name: "CMoonraftZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
 
-        // Support: text, cryptography, metrics and logging.
+        // Support: text, TOML, cryptography, metrics and logging.
         .target(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
@@ -66,9 +78,13 @@ let package = Package(
         .target(name: "MoonraftMetrics", path: "Sources/Support/Metrics"),
         .target(
             name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
+        .target(name: "MoonraftTOML", dependencies: ["MoonraftText"], path: "Sources/Support/TOML"),
         .target(name: "MoonraftText", path: "Sources/Support/Text", swiftSettings: hotPathSettings),
 
         // Core: synchronous and deterministic, so the simulator runs it unchanged.
+        .target(
+            name: "MoonraftDisk", dependencies: ["CMoonraftSupport"], path: "Sources/Core/Disk",
+            swiftSettings: hotPathSettings),
         .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftMVCC",
@@ -81,7 +97,8 @@ let package = Package(
         .target(
             name: "MoonraftReplica",
             dependencies: [
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftStateMachine", "MoonraftStorage", deque,
+                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftStateMachine",
+                "MoonraftStorage", deque,
             ],
             path: "Sources/Core/Replica",
             swiftSettings: hotPathSettings),
@@ -92,7 +109,7 @@ let package = Package(
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStorage",
-            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftKVCodec", deque],
+            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftDisk", "MoonraftKVCodec", deque],
             path: "Sources/Core/Storage",
             swiftSettings: hotPathSettings),
 
@@ -101,12 +118,13 @@ let package = Package(
             name: "MoonraftDNS",
             dependencies: ["CMoonraftSupport", nio, nioLocks, nioPosix],
             path: "Sources/Transport/DNS"),
+        .target(name: "MoonraftHTTPClient", dependencies: [nio, nioHTTP1], path: "Sources/Transport/HTTPClient"),
         .target(
             name: "MoonraftPeering",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftKVCodec", "MoonraftMetrics",
-                "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", nio,
+                nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(
@@ -127,10 +145,9 @@ let package = Package(
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
-                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics",
-                "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque,
-                logging, nio,
+                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
             ],
             path: "Sources/Plugins/Host",
             swiftSettings: hotPathSettings),
@@ -139,15 +156,15 @@ let package = Package(
             dependencies: [
                 "CMoonraftLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging",
                 "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftRPC", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftText",
+                "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
             path: "Sources/Plugins/Runtime",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftLogging", "MoonraftRPC",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient",
+                "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),
@@ -155,7 +172,7 @@ let package = Package(
             name: "MoonraftPluginTools",
             dependencies: [
                 "CMoonraftLua", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftSettings", "MoonraftText", deque,
+                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftTOML", "MoonraftText", deque,
             ],
             path: "Sources/Plugins/Tools"),
 
@@ -165,7 +182,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftBackup", "MoonraftCryptography", "MoonraftKVCodec",
                 "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
-                "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
                 "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque, logging, nio,
                 nioPosix, protobuf,
             ],
@@ -174,53 +191,68 @@ let package = Package(
         .target(
             name: "MoonraftBackup",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
-                "MoonraftText",
+                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftText",
             ],
             path: "Sources/Server/Backup"),
-        .target(name: "MoonraftBolt", dependencies: ["MoonraftStorage"], path: "Sources/Server/Bolt"),
+        .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
         .target(name: "CMoonraftConsole", path: "Sources/Server/Console", exclude: ["pages"]),
         .target(
             name: "MoonraftNode",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftSettings",
-            dependencies: ["MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftStorage", "MoonraftText", yams],
+            dependencies: [
+                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftTOML", "MoonraftText", yams,
+            ],
             path: "Sources/Server/Settings"),
+
+        // Client: the library for Swift programs. Of our targets, it uses only the generated messages.
+        .target(
+            name: "Moonraft",
+            dependencies: [
+                "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, nio, nioHTTP2, nioPosix, nioSSL, nioTLS,
+                protobuf, serviceLifecycle,
+            ],
+            path: "Sources/Client/Moonraft"),
+        .target(
+            name: "MoonraftTesting",
+            dependencies: ["Moonraft", nio, nioPosix, subprocess, system],
+            path: "Sources/Client/Testing"),
 
         // Programs
         .target(
             name: "MoonraftSimulation",
             dependencies: [
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftStorage", deque, heap,
+                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftStorage", deque, heap,
             ],
             path: "Sources/Programs/Simulation"),
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftProgress", "MoonraftRPC",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftText",
-                "MoonraftWire", argumentParser, deque, nio, nioHTTP1, nioPosix, protobuf,
+                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftBolt", "MoonraftCryptography",
+                "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftProgress", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
+                argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl"),
+        // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
         .executableTarget(
-            name: "moonraft",
+            name: "MoonraftServer",
             dependencies: [
                 "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftBackup", "MoonraftCryptography",
-                "MoonraftDNS",
-                "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
-                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
-                "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftText", argumentParser, logging, nio, nioPosix,
+                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
+                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools",
+                "MoonraftProgress", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText",
+                "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonraft"),
         .executableTarget(
@@ -229,24 +261,28 @@ let package = Package(
             path: "Sources/Programs/moonraft-sim"),
 
         // Tests
+        .target(
+            name: "MoonraftBlockingClient",
+            dependencies: ["MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
+            path: "Tests/BlockingClient"),
         .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4"),
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
-                "MoonraftAPI", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftPeering",
-                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftWire", logging, nio, protobuf,
+                "MoonraftAPI", "MoonraftBlockingClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
+                "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftTOML", "MoonraftWire", logging, nio, protobuf,
             ],
             path: "Tests/APITests"),
         .testTarget(
             name: "MoonraftBackupTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftBolt", "MoonraftKVCodec", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
             ],
             path: "Tests/BackupTests"),
         .testTarget(
-            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftStorage"], path: "Tests/BoltTests"),
+            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/BoltTests"),
         .testTarget(
             name: "MoonraftCryptographyTests",
             dependencies: ["MoonraftCryptography", "MoonraftText"],
@@ -254,6 +290,11 @@ let package = Package(
         .testTarget(
             name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix], path: "Tests/DNSTests"),
         .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
+        .testTarget(
+            name: "MoonraftLibraryTests",
+            dependencies: ["Moonraft", "MoonraftTesting", "MoonraftWire", nio, nioPosix, serviceLifecycle, subprocess],
+            path: "Tests/LibraryTests",
+            exclude: ["testdata"]),
         .testTarget(
             name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/LoggingTests"),
         .testTarget(
@@ -265,31 +306,32 @@ let package = Package(
         .testTarget(
             name: "MoonctlTests",
             dependencies: [
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftRPC", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", "moonctl", argumentParser, nioPosix,
-                protobuf,
+                "Moonraft", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftRPC",
+                "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl", argumentParser,
+                nioPosix, protobuf,
             ],
             path: "Tests/MoonctlTests"),
         .testTarget(
             name: "MoonraftNodeTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftText",
             ],
             path: "Tests/NodeTests"),
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftDNS", "MoonraftPeering", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftDNS", "MoonraftDisk", "MoonraftPeering", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", nio, nioLocks, nioPosix,
             ],
             path: "Tests/PeeringTests"),
         .testTarget(
             name: "MoonraftPluginRuntimeTests",
             dependencies: [
-                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftLogging",
-                "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftSettings", "MoonraftText",
+                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec",
+                "MoonraftLogging", "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginSinks",
+                "MoonraftPluginTools", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
             path: "Tests/PluginRuntimeTests"),
         .testTarget(
@@ -300,7 +342,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftRPCTests",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftRPC", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBlockingClient", "MoonraftHTTPClient", "MoonraftRPC", nio,
+                nioEmbedded, nioHTTP1, nioLocks, nioPosix,
             ],
             path: "Tests/RPCTests"),
         .testTarget(
@@ -312,19 +355,20 @@ let package = Package(
             name: "MoonraftReplicaTests",
             dependencies: [
                 "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
-                "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
             ],
             path: "Tests/ReplicaTests"),
         .testTarget(
             name: "MoonraftSettingsTests",
             dependencies: [
-                "MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftText", logging,
+                "MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftTOML", "MoonraftText",
+                logging,
             ],
             path: "Tests/SettingsTests"),
         .testTarget(
             name: "MoonraftSimulationTests",
             dependencies: [
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine",
             ],
             path: "Tests/SimulationTests"),
         .testTarget(
@@ -333,11 +377,11 @@ let package = Package(
             path: "Tests/StateMachineTests"),
         .testTarget(
             name: "MoonraftStorageTests",
-            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftKVCodec", "MoonraftStorage"],
+            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftDisk", "MoonraftKVCodec", "MoonraftStorage"],
             path: "Tests/StorageTests"),
         .testTarget(
             name: "MoonraftTLSTests",
-            dependencies: ["MoonraftRPC", "MoonraftTLS", nio, nioLocks, nioPosix],
+            dependencies: ["MoonraftBlockingClient", "MoonraftRPC", "MoonraftTLS", nio, nioLocks, nioPosix],
             path: "Tests/TLSTests"),
         .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/TextTests"),
         .testTarget(name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/WireTests"),
@@ -363,6 +407,19 @@ var heap: Target.Dependency { .product(name: "HeapModule", package: "swift-colle
 var yams: Target.Dependency { .product(name: "Yams", package: "Yams") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
+var nioTLS: Target.Dependency { .product(name: "NIOTLS", package: "swift-nio") }
+var nioHTTP2: Target.Dependency { .product(name: "NIOHTTP2", package: "swift-nio-http2") }
+var nioSSL: Target.Dependency { .product(name: "NIOSSL", package: "swift-nio-ssl") }
+var asyncAlgorithms: Target.Dependency { .product(name: "AsyncAlgorithms", package: "swift-async-algorithms") }
+var serviceLifecycle: Target.Dependency { .product(name: "ServiceLifecycle", package: "swift-service-lifecycle") }
+var system: Target.Dependency { .product(name: "SystemPackage", package: "swift-system") }
+var subprocess: Target.Dependency { .product(name: "Subprocess", package: "swift-subprocess") }
+var grpc: Target.Dependency { .product(name: "GRPCCore", package: "grpc-swift-2") }
+// The smallest product that exports the transport's core. The library makes its own connections, and the product for
+// POSIX would add swift-certificates and a second copy of BoringSSL to every build.
+var grpcTransport: Target.Dependency {
+    .product(name: "GRPCNIOTransportHTTP2TransportServices", package: "grpc-swift-nio-transport")
+}
 
 // MARK: Fuzzing
 
@@ -382,11 +439,12 @@ var logging: Target.Dependency { .product(name: "Logging", package: "swift-log")
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "MoonraftAPI", "MoonraftBackup", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
-            "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks",
-            "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
-            "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftText", "moonctl", logging, nio,
-            nioEmbedded, nioHTTP1, nioPosix,
+            "Moonraft", "MoonraftAPI", "MoonraftBackup", "MoonraftBlockingClient",
+            "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec",
+            "MoonraftMVCC", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
+            "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",
+            "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML",
+            "MoonraftText", "moonctl", logging, nio, nioEmbedded, nioHTTP1, nioPosix,
         ],
         path: "Tests/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [

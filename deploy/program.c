@@ -2,11 +2,11 @@
 #include <string.h>
 
 int moonctl_main(int count, char **arguments);
-int moonraft_main(int count, char **arguments);
+int MoonraftServer_main(int count, char **arguments);
 
 int main(int count, char **arguments) {
     const char *slash = strrchr(arguments[0], '/');
     const char *name = slash ? slash + 1 : arguments[0];
     int is_client = strcmp(name, "moonctl") == 0 || strcmp(name, "etcdctl") == 0;
-    return is_client ? moonctl_main(count, arguments) : moonraft_main(count, arguments);
+    return is_client ? moonctl_main(count, arguments) : MoonraftServer_main(count, arguments);
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the release and copies the programs to bin/. Arguments go to `swift build`.
+# Builds the release and copies the programs to bin/. Arguments name the programs; by default all three.
 #
 # The Swift runtime is linked statically, so the programs also run on a machine without Swift.
 set -euo pipefail
@@ -9,10 +9,10 @@ cd "$(dirname "$0")/.."
 MOONRAFT_COMMIT="$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)"
 export MOONRAFT_COMMIT
 
-swift build --configuration release --static-swift-stdlib --scratch-path .build-release "$@"
-
+[ $# -gt 0 ] || set -- moonraft moonctl moonraft-sim
 mkdir -p bin
-# A new file replaces the old one, so a running member keeps the file from which it started.
-for program in moonraft moonctl moonraft-sim; do
+for program in "$@"; do
+    swift build --configuration release --static-swift-stdlib --scratch-path .build-release --product "$program"
+    # A new file replaces the old one, so a running member keeps the file from which it started.
     cp --remove-destination ".build-release/release/$program" bin/
 done

@@ -4,7 +4,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 status=0
 
-swift format lint --strict --parallel --recursive Sources Tests Package.swift || status=1
+swift format lint --strict --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift || status=1
 
 # $1: what is wrong, $2: pattern, the rest: where to look.
 forbid() {
@@ -17,7 +17,7 @@ forbid() {
 }
 forbid "unfinished work belongs in an issue" '\b(TODO|FIXME|XXX)\b' Sources Tests plugins
 forbid "a failed cast or call must not stop the node" '\b(try!|as!)' Sources
-forbid "targets share by package access" '^ *public ' Sources
+forbid "targets share by package access" '^ *public ' Sources ':!Sources/Client'
 forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*.sh' '*.md' '*.toml' Makefile
 
 for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh; do

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs lint, the unit tests, and then the tests of the release build: plugins, simulator and end-to-end.
+# Runs lint, the unit tests, and then the tests of the release build: plugins, simulator, library and end-to-end.
 #
 #   test.sh          what CI runs
 #   test.sh --long   the slow variations
@@ -37,8 +37,11 @@ end_to_end() {
 }
 
 if [ "${1:-}" = --long ]; then
-    scripts/build.sh && swift build "${debug[@]}" || exit 1
+    scripts/build.sh && swift build --build-tests "${debug[@]}" || exit 1
     stage simulation simulate 2000
+    stage "examples and the library's documents" scripts/test-examples.sh
+    stage "the library under faults" scripts/test-library.sh --faults 600
+    E2E_TARGET=etcd stage "the library under faults of etcd" scripts/test-library.sh --faults 600
     stage "planted bugs" scripts/planted-bugs.py
     stage "slow end-to-end tests" end_to_end bin -m long
     # Only the debug build checks assertions and exclusive access to memory.
@@ -51,6 +54,7 @@ else
     [[ " ${failed[*]} " != *" release build "* ]] || exit 1
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
     stage simulation simulate 200
+    stage library scripts/test-library.sh
     stage "end-to-end tests" end_to_end bin -m "not long"
 fi
 

@@ -1,6 +1,7 @@
 // Limits hold, and what counts towards them is given back.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire
 import Testing
@@ -80,7 +81,7 @@ import Testing
         #expect(served.write(name + "/1") == .ok)
         let request = V3electionpb_LeaderRequest.with { $0.name = Data(name.utf8) }.encoded
         for number in 0..<360 {
-            let stream = try served.client.openStream(Method.observe.path)
+            let stream = served.client.openStream(Method.observe.path)
             stream.send(request)
             guard case .message = stream.receive(timeout: .seconds(5)) else {
                 Issue.record("call \(number) was refused")
@@ -93,7 +94,7 @@ import Testing
 
 @Test func aStreamTakesMoreRenewalsThanItHandlesAtOnce() throws {
     try withNode { served in
-        let stream = try served.client.openStream(Method.leaseKeepAlive.path)
+        let stream = served.client.openStream(Method.leaseKeepAlive.path)
         let count = Int64(5000)
         for id in 1...count {
             stream.send(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }.encoded)
@@ -115,7 +116,7 @@ import Testing
     try withNode { served in
         let value = String(repeating: "x", count: 500_000)
         for number in 10..<50 { #expect(served.write("r/\(number)", value) == .ok) }
-        let stream = try served.client.openStream(Method.rangeStream.path)
+        let stream = served.client.openStream(Method.rangeStream.path)
         let range = Etcdserverpb_RangeRequest.with {
             $0.key = Data("r/".utf8)
             $0.rangeEnd = Data("r0".utf8)

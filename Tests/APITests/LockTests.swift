@@ -1,6 +1,7 @@
 // Locks and elections: the keys behind them, and the revisions that clients go on with.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire
 import Testing
@@ -42,7 +43,7 @@ private let election = Data("e".utf8)
             }.encoded
         }
         let first = try V3lockpb_LockResponse(serializedBytes: try served.response(.lock, lock(1)))
-        let waiting = try served.client.openStream(Method.lock.path)
+        let waiting = served.client.openStream(Method.lock.path)
         waiting.send(lock(2))
         waiting.closeSend()
         #expect(eventually { (try? served.read("e/2")) != nil })

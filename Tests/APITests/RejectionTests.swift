@@ -1,6 +1,7 @@
 // The operator and the auditors hear of what users and roles reject.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -41,7 +42,7 @@ private func create(_ key: String) -> [UInt8] {
     try withNode(options: { $0.passwordCost = 4 }) { served in
         served.switchAuthenticationOn()
         let (root, guest) = (try served.logIn("root"), try served.logIn("guest"))
-        let stream = try served.client.openStream(Method.watch.path, metadata: guest)
+        let stream = served.client.openStream(Method.watch.path, metadata: guest)
         stream.send(create("open"))
         #expect(try stream.next(Etcdserverpb_WatchResponse.self)?.canceled == false)
         let revocation = Etcdserverpb_AuthRoleRevokePermissionRequest.with {
@@ -62,7 +63,7 @@ private func create(_ key: String) -> [UInt8] {
         let known = served.lines("audit").count
         #expect(served.write("closed", as: guest) == .permissionDenied)
         #expect(eventually { served.lines("audit").dropFirst(known).last == "put 7 false" })
-        let stream = try served.client.openStream(Method.watch.path, metadata: guest)
+        let stream = served.client.openStream(Method.watch.path, metadata: guest)
         stream.send(create("closed"))
         #expect(try stream.next(Etcdserverpb_WatchResponse.self)?.canceled == true)
         #expect(eventually { served.lines("audit").last == "watch 7 false" })

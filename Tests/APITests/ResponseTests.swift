@@ -1,6 +1,7 @@
 // What clients receive: codes that they act on, and responses that must not mix up what several clients asked for.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
@@ -160,7 +161,7 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
 /// Watchers of one range share the bytes of their events, but only with those who want the same ones.
 @Test func watchersOfOneRangeGetOnlyWhatEachAskedFor() throws {
     try withNode { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         for (id, filters) in [
             (Int64(1), []), (2, [Etcdserverpb_WatchCreateRequest.FilterType.nodelete]), (3, [.noput]),
         ] {
@@ -194,7 +195,7 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
         return { authz = function(req) return req.lease ~= 3 end }
         """
     try withNode(plugin: (["authz"], gate)) { served in
-        let stream = try served.client.openStream(Method.leaseKeepAlive.path)
+        let stream = served.client.openStream(Method.leaseKeepAlive.path)
         for id in [Int64(1), 2, 3, 4] {
             var request = Etcdserverpb_LeaseKeepAliveRequest()
             request.id = id

@@ -1,7 +1,7 @@
 // What tests do with the plugin of a served node.
 
 import MoonraftPluginRuntime
-import MoonraftSettings
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftAPI

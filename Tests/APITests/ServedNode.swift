@@ -2,11 +2,12 @@
 
 import Foundation
 import Logging
+import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
-import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 
 @testable import MoonraftAPI
@@ -15,7 +16,7 @@ import Synchronization
 final class ServedNode {
     let node: Node
     let server: APIServer
-    let client: RPCClient
+    let client: BlockingClient
     private let policy: PolicyEngine?
     private let directory: String
     private let logEvents: LogEvents
@@ -86,7 +87,7 @@ final class ServedNode {
         guard node.waitUntilReady(seconds: 10), node.waitUntilPublished(seconds: 10),
             let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port
         else { throw RPCStatus(.unavailable, "the node did not start") }
-        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
+        client = try BlockingClient(port: port)
     }
 
     func stop() throws {

@@ -1,6 +1,7 @@
 // What tests ask of the API of a node, whether the node runs or stands still.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftRPC
 import MoonraftWire
@@ -13,7 +14,7 @@ import Testing
 protocol Serving {
     var node: Node { get }
     var server: APIServer { get }
-    var client: RPCClient { get }
+    var client: BlockingClient { get }
 }
 
 extension ServedNode: Serving {}
@@ -32,7 +33,7 @@ extension Serving {
     func open(_ method: MoonraftAPI.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws
         -> BlockingStream
     {
-        let stream = try client.openStream(method.path, metadata: token)
+        let stream = client.openStream(method.path, metadata: token)
         stream.send(message)
         if method.flow != .bidirectional { stream.closeSend() }
         return stream

@@ -1,5 +1,6 @@
 // Clients of etcd compare both the code and the text of an error (api/v3rpc/rpctypes/error.go).
 
+import MoonraftBlockingClient
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftReplica
@@ -83,7 +84,7 @@ import Testing
     @Test func aCallWithoutItsRequestEnds() throws {
         try withStillNode { still throws in
             for method in [MoonraftAPI.Method.lock, .campaign, .observe] {
-                let stream = try still.client.openStream(method.path)
+                let stream = still.client.openStream(method.path)
                 stream.closeSend()
                 #expect(try stream.end().status.code == .internal, "\(method)")
             }

@@ -3,6 +3,7 @@
 
 import Foundation
 import Logging
+import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -12,7 +13,7 @@ import MoonraftRPC
 final class StillNode: Serving {
     let node: Node
     let server: APIServer
-    let client: RPCClient
+    let client: BlockingClient
     let agreement: PluginAgreement
     private let directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
 
@@ -37,7 +38,7 @@ final class StillNode: Serving {
         guard let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port else {
             throw RPCStatus(.unavailable, "the server has no port")
         }
-        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
+        client = try BlockingClient(port: port)
     }
 
     /// Makes the member believe that it leads a cluster of one, or that there is no leader.

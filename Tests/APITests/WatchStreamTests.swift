@@ -1,6 +1,7 @@
 // The conversation on a watch stream: ids, rejections, history, progress, fragments, and clients that do not read.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire
 import Testing

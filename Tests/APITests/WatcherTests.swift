@@ -1,6 +1,7 @@
 // What each watcher of a stream is promised: its own options, news while it is idle, and a place up to the limit.
 
 import Foundation
+import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire
 import Testing
@@ -21,7 +22,7 @@ private func watch(
 
 @Test func onlyWatchersThatAskedGetThePairBefore() throws {
     try withNode { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         for id in Int64(1)...4 {
             #expect(try watch(stream, "k", id: id) { $0.prevKv = id % 2 == 0 }?.created == true)
         }
@@ -40,7 +41,7 @@ private func watch(
 
 @Test func aStreamHasAsManyWatchersAsTheLimitSays() throws {
     try withNode(options: { $0.maxWatchersPerStream = 2 }) { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         #expect(try watch(stream, "a")?.canceled == false)
         #expect(try watch(stream, "b")?.canceled == false)
         let third = try watch(stream, "c")
@@ -53,7 +54,7 @@ private func watch(
 /// An event is news, so it takes the place of one notification, but not of those that follow.
 @Test func aWatcherHearsOfProgressAgainAfterAnEvent() throws {
     try withNode(options: { $0.progressNotifyNanoseconds = 50_000_000 }) { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         #expect(try watch(stream, "k") { $0.progressNotify = true }?.created == true)
         for _ in 0..<2 {
             #expect(served.write("k") == .ok)
@@ -70,7 +71,7 @@ private func watch(
 /// What a client does not read fills its stream, and its watchers wait. One that is cancelled then has no more events.
 @Test func aWatcherThatWaitsForItsClientCanBeCancelled() throws {
     try withNode { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         #expect(try watch(stream, "k", id: 1)?.created == true)
         for _ in 0..<12 { #expect(served.write("k", String(repeating: "x", count: 1_000_000)) == .ok) }
         stream.send(Etcdserverpb_WatchRequest.with { $0.cancelRequest.watchID = 1 }.encoded)
@@ -96,16 +97,16 @@ private func watch(
 /// The queue between the replica and the watchers is short. Further events are read from the store.
 @Test func noEventIsLostWhenTheQueueIsFull() throws {
     try withNode(options: { $0.eventQueueLength = 4 }) { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         #expect(try watch(stream, "k")?.created == true)
         let puts = (0..<500).map { number in
             let put = Etcdserverpb_PutRequest.with {
                 $0.key = Data("k".utf8)
                 $0.value = Data("\(number)".utf8)
             }
-            return served.client.unaryFuture(Method.put.path, put.encoded)
+            return served.client.begin(Method.put.path, put.encoded)
         }
-        for put in puts { _ = try put.wait().get() }
+        for put in puts { _ = try put.response().get() }
         var revisions: [Int64] = []
         while revisions.count < puts.count, let response: Etcdserverpb_WatchResponse = try stream.next() {
             revisions += response.events.map(\.kv.modRevision)
@@ -117,7 +118,7 @@ private func watch(
 
 @Test func watchersWithLongAndShortIDsEachGetTheirOwn() throws {
     try withNode { served in
-        let stream = try served.client.openStream(Method.watch.path)
+        let stream = served.client.openStream(Method.watch.path)
         let ids: [Int64] = [.min, 0, .max, 300, 1]
         for id in ids { #expect(try watch(stream, "k", id: id)?.created == true) }
         // The queue of a stream copies the short event and shares the long one.

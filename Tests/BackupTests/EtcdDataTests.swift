@@ -4,9 +4,9 @@
 import CMoonraftSupport
 import Foundation
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftStateMachine
-import MoonraftStorage
 import Testing
 
 @testable import MoonraftBackup

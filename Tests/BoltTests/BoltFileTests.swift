@@ -1,5 +1,5 @@
 import Foundation
-import MoonraftStorage
+import MoonraftDisk
 import Testing
 
 @testable import MoonraftBolt

@@ -1,7 +1,7 @@
 // The bytes that bbolt reads and our own reader passes over, and one fault for each rule of the reader.
 
 import Foundation
-import MoonraftStorage
+import MoonraftDisk
 import Testing
 
 @testable import MoonraftBolt

@@ -129,7 +129,9 @@ import Testing
         server.on("Put", away, "")
         try console.expect("get a", sends: ["Range key: 'a'", "Range key: 'a'"], .printed())
         try console.expect("get a", sends: ["Range key: 'a'"], .failed(1, "rpc error: code = Internal desc = broken"))
-        try console.expect("put a ''", sends: ["Put key: 'a'"], .failed(1, "rpc error: code = Unavailable desc = away"))
+        try console.expect(
+            "put a ''", sends: ["Put key: 'a'"],
+            .failed(1, "rpc error: code = Unavailable desc = away\nThe request was sent, so it may have taken effect."))
     }
 
     @Test func theFirstEndpointThatConnectsIsUsed() throws {
@@ -140,11 +142,10 @@ import Testing
         #expect(later.calls().isEmpty)
     }
 
-    @Test func theReasonForNoConnectionComesBeforeTheError() throws {
-        let warning = "Warning: no connection to unix:absent: No such file or directory\n"
+    @Test func aRefusedConnectionIsReportedAtOnceWithItsCause() throws {
         try console.expect(
-            "get a --endpoints unix:absent --command-timeout 1ms", sends: [],
-            Outcome(err: warning + "Error: context deadline exceeded\n", code: 1))
+            "get a --endpoints unix:absent,127.0.0.1:1 --command-timeout 1h", sends: [],
+            .failed(1, "no connection to unix:absent: No such file or directory; 127.0.0.1:1: Connection refused"))
     }
 
     @Test func eachWarningOfAPluginIsPrintedOnce() throws {

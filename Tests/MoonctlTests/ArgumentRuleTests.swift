@@ -1,6 +1,6 @@
 // Wrong arguments end a command with etcdctl's exit code, before anything is sent.
 
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 import Testing
 
@@ -106,7 +106,7 @@ import Testing
         let dangerous = allCommands().filter { ($0.type as? any ClientCommand.Type)?.isDangerous == true }
         #expect(
             dangerous.map(\.path).sorted() == [
-                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "defrag", "del",
+                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "defrag", "del", "import",
                 "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
                 "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "role delete",
@@ -114,27 +114,10 @@ import Testing
             ])
     }
 
-    @Test func noCallThatChangesSomethingTwiceIsRepeated() {
-        let repeated: [moonctl.Method] = [
-            .range, .leaseTimeToLive, .leaseLeases, .memberList, .alarm, .status, .hashKV, .authStatus, .userGet,
-            .userList,
-            .roleGet, .roleList, .importData, .pluginPutPiece, .pluginList, .pluginGetPiece,
-        ]
-        let once: [moonctl.Method] = [
-            .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,
-            .memberPromote, .moveLeader, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
-            .userChangePassword,
-            .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission,
-            .pluginPutSet, .pluginActivate,
-        ]
-        for method in repeated { #expect(method.isRepeatable, "\(method.path)") }
-        for method in once { #expect(!method.isRepeatable, "\(method.path)") }
-    }
-
     @Test func errorsHaveTheWordsOfEtcdsClient() {
-        #expect(RPCStatus(.deadlineExceeded, "late").clientText == "context deadline exceeded")
-        #expect(RPCStatus(.deadlineExceeded, "etcdserver: late").clientText == "etcdserver: late")
-        #expect(RPCStatus(.cancelled, "x").clientText == "context canceled")
+        #expect(CallError(.deadlineExceeded, "late").clientText == "context deadline exceeded")
+        #expect(CallError(.deadlineExceeded, "etcdserver: late").clientText == "etcdserver: late")
+        #expect(CallError(.cancelled, "x").clientText == "context canceled")
     }
 
     @Test func truthHasTheSpellingsOfGo() throws {
@@ -143,13 +126,5 @@ import Testing
         for word in ["0", "f", "F", "false", "FALSE", "False"] { #expect(try get("--hex=" + word).global.hex == false) }
         #expect(try get("--limit 0o17").limit == 15)
         #expect(throws: CommandError.self) { try get("--limit 08") }
-    }
-
-    @Test func aCertificateMustNameTheHostOrTheFileOfASocket() throws {
-        let hosts = [
-            ("https://node:1/", "node"), (":1", "127.0.0.1"), ("unixs:///run/node:1", "node:1"),
-            ("unixhost:1", "unixhost"),
-        ]
-        for (text, host) in hosts { #expect(try Endpoint(text).host == host) }
     }
 }

@@ -146,24 +146,4 @@ struct CommandLineTests {
             }
         }
     }
-
-    @Test func endpoints() throws {
-        func tcp(_ text: String) throws -> String {
-            guard case .tcp(let host, let port) = try Endpoint(text).address else { return "unix" }
-            return "\(host) \(port)"
-        }
-        #expect(try tcp("127.0.0.1:2379") == "127.0.0.1 2379")
-        #expect(try tcp("http://node:1/") == "node 1")
-        #expect(try tcp("[::1]:2379") == "::1 2379")
-        #expect(try tcp("unix:///tmp/s") == "unix")
-        #expect(try tcp("https://node:1") == "node 1")
-        let protections: [(String, Endpoint.Protection)] = [
-            ("a:1", .asAsked), ("http://a:1", .none), ("https://a:1", .required), ("unix:/s", .asAsked),
-            ("unixs:///s", .required),
-        ]
-        for (text, protection) in protections { #expect(try Endpoint(text).protection == protection) }
-        for text in ["https://a", "a", "a:", "a:x", "a:70000", ""] {
-            #expect(throws: CommandError.self) { try Endpoint(text) }
-        }
-    }
 }

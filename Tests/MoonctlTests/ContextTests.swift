@@ -1,4 +1,4 @@
-import MoonraftSettings
+import MoonraftTOML
 import Testing
 
 @testable import moonctl

@@ -3,8 +3,8 @@
 import Foundation
 import MoonraftBolt
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftKVCodec
-import MoonraftStorage
 import MoonraftWire
 import Testing
 

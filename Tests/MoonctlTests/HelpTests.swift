@@ -1,3 +1,4 @@
+import MoonraftText
 import Testing
 
 @testable import moonctl
@@ -7,7 +8,7 @@ struct HelpTests {
     private func examples(_ discussion: String) -> [String] {
         discussion.split(separator: "\n").filter { $0.hasPrefix("  moonctl ") }.map {
             // Without what a shell would read itself.
-            String($0.dropFirst("  moonctl ".count).split(separator: " < ")[0])
+            String($0.dropFirst("  moonctl ".count).split(separator: " < ")[0].split(separator: " > ")[0])
         }
     }
 

@@ -112,7 +112,7 @@ import Testing
             try console.expect(
                 "watch a --prefix --rev 3 --prev-kv",
                 sends: [
-                    "Watch create_request { key: 'a' range_end: 'b' start_revision: 3 prev_kv: true } [hasleader=true]"
+                    "Watch create_request { key: 'a' range_end: 'b' start_revision: 3 prev_kv: true }"
                 ],
                 Outcome(err: "watch was canceled (\(reason))\n" + canceled, code: 5))
         }
@@ -125,14 +125,17 @@ import Testing
             "Watch", .init([created], then: RPCStatus(.unavailable, "gone")),
             .init(["header { revision: 20 } created: true", "", event], then: RPCStatus(.internal, "reset")),
             "header { revision: 30 }", .rejection("etcdserver: permission denied", .permissionDenied))
-        try console.expect(
-            "watch a --progress-notify",
-            sends: ["", "start_revision: 6 ", "start_revision: 9 ", "start_revision: 31 "].map {
-                "Watch create_request { key: 'a' \($0)progress_notify: true } [hasleader=true]"
-            },
-            Outcome(
-                out: "DELETE\na\n\nprogress notify: 30\n",
-                err: "watch was canceled (etcdserver: permission denied)\n" + canceled, code: 5))
+        server.on("Range", "header { revision: 30 }")
+        #expect(
+            try console.run("watch a --progress-notify")
+                == Outcome(
+                    out: "DELETE\na\n\nprogress notify: 30\n",
+                    err: "watch was canceled (etcdserver: permission denied)\n" + canceled, code: 5))
+        #expect(
+            server.calls().filter { $0.hasPrefix("Watch") }
+                == ["", "start_revision: 5 ", "start_revision: 8 ", "start_revision: 30 "].map {
+                    "Watch create_request { key: 'a' \($0)progress_notify: true }"
+                })
     }
 
     @Test func aProgramGetsEachEventAndItsFailureEndsTheWatch() throws {
@@ -141,7 +144,7 @@ import Testing
         let outcome = try console.run(
             "watch -- sh -c 'env | grep ^ETCD_WATCH | sort; exit 3'",
             variables: "ETCD_WATCH_KEY=old ETCDCTL_WATCH_KEY=a MOONCTL_WATCH_RANGE_END=z")
-        #expect(server.calls() == ["Watch create_request { key: 'a' range_end: 'z' } [hasleader=true]"])
+        #expect(server.calls() == ["Watch create_request { key: 'a' range_end: 'z' }"])
         #expect(
             outcome.out == """
                 PUT

@@ -1,5 +1,6 @@
 // What a migration asks etcd, and what it sends to the new cluster.
 
+import Moonraft
 import MoonraftKVCodec
 import MoonraftRPC
 import Testing
@@ -8,20 +9,22 @@ import Testing
 @testable import moonctl
 
 @Suite struct MigrationStepTests {
+    /// Other tests block all threads for minutes.
+    private static let timeout = Duration.seconds(3600)
+
     private let server: ScriptedServer
 
     init() throws { server = try ScriptedServer() }
 
-    private func session() async throws -> Session {
-        let command = try parse("migrate --endpoints \(server.endpoint) --dial-timeout 50s", as: MigrateCommand.self)
-        let session = try Session(command, printing: nil)
-        _ = try await session.client.connection()
-        return session
+    private func session() throws -> Session {
+        let command = try parse(
+            "migrate --endpoints \(server.endpoint) --dial-timeout 1h --keepalive-time 0s", as: MigrateCommand.self)
+        return try Session(command, printing: nil)
     }
 
-    private func source() async throws -> EtcdSource {
-        let source = EtcdSource(try await session().client)
-        source.timeout = .seconds(60)
+    private func source() throws -> EtcdSource {
+        let source = EtcdSource(try session().channel)
+        source.timeout = Self.timeout
         return source
     }
 
@@ -31,12 +34,13 @@ import Testing
 
     @Test func eachStepBuildsOnTheLastResponse() async throws {
         server.on("Import", "7 2 5 9")
-        let target = ImportTarget(try await session().client, source: 5)
-        try target.begin()
+        let target = ImportTarget(try session().channel, source: 5)
+        target.timeout = Self.timeout
+        try await target.begin()
         #expect(target.last.main == 7 && target.last.sub == 2 && target.currentSource == 5 && target.keyCount == 9)
-        try target.add([], revision: 8)
-        try target.compact(to: 6)
-        try target.finish()
+        try await target.add([], revision: 8)
+        try await target.compact(to: 6)
+        try await target.finish()
         #expect(server.calls() == ["Import begin", "Import records", "Import compact", "Import finish"])
         let numbers = try steps { [Int64($0.source), $0.previous.main, $0.previous.sub, $0.revision] }
         #expect(numbers == [[5, 0, 0, 0], [5, 7, 2, 8], [5, 0, 0, 6], [5, 0, 0, 0]])
@@ -56,9 +60,10 @@ import Testing
         take("authUsers", "authRevision", [UInt8](repeating: 1, count: ImportTarget.batchBytes))
         take("authUsers", "b", [1])
         #expect(accounts.version == .init(revision: 258, isEnabled: true))
-        let target = ImportTarget(try await session().client, source: 5)
-        try target.replace(accounts)
-        try target.replace(leases: [])
+        let target = ImportTarget(try session().channel, source: 5)
+        target.timeout = Self.timeout
+        try await target.replace(accounts)
+        try await target.replace(leases: [])
         let found = try steps { "\($0.action) \($0.accounts.count) \($0.isFirst) \($0.enablesAuth)" }
         #expect(found == ["accounts 3 true false", "accounts 1 false true", "leases 0 true false"])
     }
@@ -77,52 +82,52 @@ import Testing
     }
 
     @Test func onlyTheAlarmOfACutOverCounts() async throws {
-        let source = try await source()
+        let source = try source()
         let own = "memberID: \(0x6D6F_6F6E_7261_6674) alarm: CORRUPT"
         server.on("Alarm", "alarms { memberID: 1 alarm: CORRUPT }", "alarms { \(own) }")
-        #expect(try [source.rejectsWrites(), source.rejectsWrites()] == [false, true])
-        try source.rejectWrites()
-        try source.acceptWrites()
+        #expect(try await [source.rejectsWrites(), source.rejectsWrites()] == [false, true])
+        try await source.rejectWrites()
+        try await source.acceptWrites()
         #expect(
             server.calls() == ["Alarm", "Alarm", "Alarm action: ACTIVATE \(own)", "Alarm action: DEACTIVATE \(own)"])
     }
 
     @Test func etcdsPlaceIsConfirmedByAMajority() async throws {
-        let source = try await source()
+        let source = try source()
         server.on(
             "Range", "header { cluster_id: 1 member_id: 2 revision: 3 }", "count: 4", "",
             .rejection("etcdserver: mvcc: required revision has been compacted"), .rejection("etcdserver: no"))
-        let place = try source.place()
-        #expect(try place.cluster == 1 && place.revision == 3 && source.keyCount() == 4)
+        let place = try await source.place()
+        #expect(try await source.keyCount() == 4 && place.cluster == 1 && place.revision == 3)
         #expect(
             server.calls() == [
                 #"Range key: '\000' count_only: true"#, #"Range key: '\000' range_end: '\000' count_only: true"#,
             ])
-        #expect(try [source.isCompacted(2), source.isCompacted(2)] == [false, true])
-        #expect(throws: RPCStatus.self) { try source.isCompacted(2) }
+        #expect(try await [source.isCompacted(2), source.isCompacted(2)] == [false, true])
+        await #expect(throws: CallError.self) { try await source.isCompacted(2) }
     }
 
     @Test func afterTheDeadlineKnownLeasesGetAllTheirTimeButNewOnesAreAskedFor() async throws {
-        let source = try await source()
+        let source = try source()
         let known: [Int64: moonctl.LeaseTime] = [1: .init(granted: 60, left: 5), 9: .init(granted: 60, left: 5)]
-        func leases() throws -> [Int64: [UInt8]] {
-            let found = try source.leases(known: known, deadline: .now - .seconds(1))
+        func leases() async throws -> [Int64: [UInt8]] {
+            let found = try await source.leases(known: known, deadline: .now - .seconds(1))
             return Dictionary(uniqueKeysWithValues: found.map { ($0.key, $0.value.record($0.key)) })
         }
         server.on("LeaseLeases", "leases { ID: 1 }", "leases { ID: 1 } leases { ID: 2 }")
         server.on("LeaseTimeToLive", "ID: 2 grantedTTL: 30", "ID: 1 TTL: -1")
-        #expect(try leases() == [1: [8, 1, 16, 60, 24, 60]])
-        #expect(try leases() == [2: [8, 2, 16, 30, 24, 1]])
+        #expect(try await leases() == [1: [8, 1, 16, 60, 24, 60]])
+        #expect(try await leases() == [2: [8, 2, 16, 30, 24, 1]])
     }
 
     /// The records that a watch from revision 5 on brings, as revision and stored bytes, and why it ends.
     private func follow(_ responses: [String]) async throws -> (records: [String], end: SourceChanges.Ended?) {
         server.on("Watch", .init(responses))
-        let changes = try await SourceChanges(try await session(), from: 5)
+        let changes = SourceChanges(try session(), from: 5)
         var batch = RecordBatch()
         var end: SourceChanges.Ended?
         do {
-            for _ in 0..<100 { try changes.collect(into: &batch, timeout: .seconds(1)) }
+            for _ in 0..<100 { try await changes.collect(into: &batch, timeout: .seconds(1)) }
         } catch {
             end = error as? SourceChanges.Ended
         }

@@ -93,7 +93,7 @@ final class ScriptedServer {
         func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
             let bytes = [UInt8](message)
             let metadata = call.metadata.strings
-                .filter { ["token", "hasleader", "moonraft-snapshot-format"].contains($0.name) }
+                .filter { ["token", "moonraft-snapshot-format"].contains($0.name) }
                 .map { "[\($0.name)=\($0.value)]" }
             let fields = method.describe(bytes).replacing("\"", with: "'").split(whereSeparator: \.isWhitespace)
             let line = ([method.name] + fields.map(String.init) + metadata).joined(separator: " ")

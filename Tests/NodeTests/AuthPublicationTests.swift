@@ -2,6 +2,7 @@
 // after a restart and after another member's snapshot. Method: a running node, looked at from its responses.
 
 import Foundation
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

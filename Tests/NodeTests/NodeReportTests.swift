@@ -4,7 +4,6 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
-import MoonraftStorage
 import Testing
 
 @testable import MoonraftNode

@@ -3,6 +3,7 @@ import Foundation
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftText
 import Testing
 
 @testable import MoonraftNode

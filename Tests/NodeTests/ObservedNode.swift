@@ -1,10 +1,10 @@
 // A node in a directory of its own, with everything that it reports: log events, bus events and calls to the transport.
 import Foundation
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 import Synchronization
 import Testing
 

@@ -1,6 +1,7 @@
 // A start takes the index of the last stop only if it is whole and belongs to the database.
 
 import Foundation
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine

@@ -3,7 +3,6 @@ import Foundation
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
-import MoonraftStorage
 import Testing
 
 @testable import MoonraftBackup

@@ -1,6 +1,7 @@
 // Backups: the contents of a copy, damaged copies, restoring a copy; and a member that continues alone.
 
 import Foundation
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica

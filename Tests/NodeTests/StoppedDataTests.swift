@@ -1,11 +1,11 @@
 // Work on the data of a stopped node: saving it, stepping through its history, and the rules for a valid backup.
 import Foundation
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 import Testing
 
 @testable import MoonraftBackup

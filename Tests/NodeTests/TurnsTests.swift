@@ -5,7 +5,6 @@ import Glibc
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 import Synchronization
 import Testing
 

@@ -1,8 +1,8 @@
 import CMoonraftSupport
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 import NIOConcurrencyHelpers
 import NIOCore
 import Testing

@@ -1,7 +1,7 @@
 // Property: the search for errors reads all of Lua's syntax, counts lines correctly, and knows what each hook gets.
 // Method: correct code of each kind, followed by one error that must still be found.
 
-import MoonraftSettings
+import MoonraftText
 import Testing
 
 @testable import MoonraftPluginRuntime

@@ -1,5 +1,5 @@
 import Foundation
-import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 import Testing
 

@@ -1,7 +1,7 @@
 // Property: the plugins that the cluster shares run together with a member's own, and cannot do more than these. Method:
 // packages in memory, and the texts of bindings.
 
-import MoonraftSettings
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftPluginRuntime

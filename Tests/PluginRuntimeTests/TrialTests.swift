@@ -1,7 +1,7 @@
 // Property: a trial says what a policy would do to each request, from what is known about it, and nothing about requests
 // of which too little is known. Method: requests and audit files written here.
 
-import MoonraftSettings
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftPluginRuntime

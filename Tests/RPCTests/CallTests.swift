@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import NIOCore
 import Testing
 
@@ -63,10 +64,10 @@ import Testing
         defer { client.close() }
         let response = try client.unary(
             TestMethod.metadata.path, [],
-            metadata: [("Token", "secret"), ("blob-bin", "AAH/")]
+            metadata: [("Token", "secret"), ("blob-bin", "AAH/"), ("user-agent", "agent")]
         ).get()
         let text = String(decoding: response.message, as: UTF8.self)
-        #expect(text == "secret|[0, 1, 255]|127.0.0.1:\(server.port)|agent|none")
+        #expect(text == "secret|[0, 1, 255]|localhost|agent|none")
     }
 
     @Test func deadlineRespondsByItselfAndClosesTheHandlerOnce() throws {
@@ -108,7 +109,7 @@ import Testing
     /// A stopped server takes neither the rest of a message nor the reset of its stream.
     @Test func clientDeadlineEndsACallThatIsNotEvenRead() throws {
         let server = try SilentServer()
-        let client = try RPCClient.connect(host: "127.0.0.1", port: server.port).wait()
+        let client = try BlockingClient(port: server.port)
         defer { client.close() }
         // The server's windows are open, so the message is stuck in the socket.
         #expect(server.hasPreface())
@@ -122,7 +123,7 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let stream = try client.openStream(TestMethod.stream.path)
+        let stream = client.openStream(TestMethod.stream.path)
         for number in 0..<200 {
             let message = [UInt8](repeating: UInt8(number), count: number * 37)
             stream.send(message)
@@ -147,7 +148,7 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let stream = try client.openStream(TestMethod.stream.path)
+        let stream = client.openStream(TestMethod.stream.path)
         stream.send([1])
         _ = stream.receive(timeout: .seconds(5))
         stream.cancel()
@@ -177,22 +178,15 @@ import Testing
         #expect(try server.server.statistics().streamsOpen == 0)
     }
 
-    @Test func aThousandConcurrentCallsAllGetResponses() async throws {
+    @Test func aThousandConcurrentCallsAllGetResponses() throws {
         let server = try TestServer(threads: 2)
         defer { server.stop() }
-        let client = try await RPCClient.connect(host: "127.0.0.1", port: server.port).get()
+        let client = try server.client()
         defer { client.close() }
         let methods: [TestMethod] = [.echo, .delayed, .hop]
-        try await withThrowingTaskGroup(of: Bool.self) { group in
-            for number in 0..<1000 {
-                let message = Array("message \(number)".utf8)
-                group.addTask {
-                    let path = methods[number % 3].path
-                    return try await client.unary(path, message).get().message == message
-                }
-            }
-            for try await isCorrect in group { #expect(isCorrect) }
-        }
+        let messages = (0..<1000).map { Array("message \($0)".utf8) }
+        let calls = messages.enumerated().map { client.begin(methods[$0 % 3].path, $1) }
+        #expect(try calls.map { try $0.response().get().message } == messages)
     }
 
     @Test func sharedBlocksKeepOrderUnderBackPressure() throws {
@@ -204,7 +198,7 @@ import Testing
         let client = try server.client()
         defer { client.close() }
         let count = 3000
-        let stream = try client.openStream(TestMethod.source.path)
+        let stream = client.openStream(TestMethod.source.path)
         stream.send(Array(String(count).utf8))
         for number in 0..<count {
             guard case .message(let message) = stream.receive(timeout: .seconds(5)) else {
@@ -229,7 +223,7 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let stream = try client.openStream(TestMethod.pausing.path)
+        let stream = client.openStream(TestMethod.pausing.path)
         for _ in 0..<20 { stream.send([UInt8](repeating: 1, count: 100_000)) }
         stream.closeSend()
         guard case .message(let sum) = stream.receive(timeout: .seconds(10)) else {
@@ -311,7 +305,7 @@ import Testing
         defer { server.stop() }
         let path = "/tmp/rpc-test-\(getpid()).sock"
         try server.server.bind(unixPath: path)
-        let client = try RPCClient.connect(unixPath: path).wait()
+        let client = try BlockingClient(SocketAddress(unixDomainSocketPath: path))
         defer { client.close() }
         #expect(try client.unary(TestMethod.echo.path, [9]).get().message == [9])
     }

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import NIOCore
 import Testing
 
@@ -84,7 +85,7 @@ import Testing
     @Test func clientsSeeUnavailable() throws {
         let server = try TestServer()
         let client = try server.client()
-        let stream = try client.openStream(TestMethod.drainable.path)
+        let stream = client.openStream(TestMethod.drainable.path)
         stream.send([1])
         _ = stream.receive(timeout: .seconds(5))
         try server.server.drainAndClose()

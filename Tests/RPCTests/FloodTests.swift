@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import NIOCore
 import Testing
 
@@ -99,10 +100,10 @@ import Testing
         let client = try server.client()
         defer { client.close() }
         let responses = (0..<20).map { _ in
-            client.unaryFuture(TestMethod.echo.path, [UInt8](repeating: 1, count: 500_000))
+            client.begin(TestMethod.echo.path, [UInt8](repeating: 1, count: 500_000))
         }
         for response in responses {
-            guard case .failure(let status) = try response.wait() else {
+            guard case .failure(let status) = response.response() else {
                 Issue.record("a message over the limit was taken")
                 return
             }
@@ -182,7 +183,7 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let stream = try client.openStream(TestMethod.stream.path)
+        let stream = client.openStream(TestMethod.stream.path)
         for number in 0..<3000 {
             stream.send([UInt8(truncatingIfNeeded: number)])
             guard case .message = stream.receive(timeout: .seconds(5)) else {

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import Testing
 
 @testable import MoonraftRPC

@@ -1,5 +1,6 @@
 // Property: a request completes once, with a whole response or with the reason why there is none.
 
+import MoonraftHTTPClient
 import MoonraftRPC
 import NIOCore
 import NIOEmbedded

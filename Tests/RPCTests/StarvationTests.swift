@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import NIOCore
 import Testing
 
@@ -213,8 +214,8 @@ import Testing
         let client = try server.client()
         defer { client.close() }
         _ = client.unary(TestMethod.echo.path, [1])
-        let responses = (0..<50).map { _ in client.unaryFuture(TestMethod.delayed.path, [1]) }
-        for response in responses { #expect(try response.wait().get().message == [1]) }
+        let responses = (0..<50).map { _ in client.begin(TestMethod.delayed.path, [1]) }
+        for response in responses { #expect(try response.response().get().message == [1]) }
     }
 
     @Test func idleConnectionsAreClosedGracefully() throws {

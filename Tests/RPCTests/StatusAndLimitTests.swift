@@ -99,84 +99,9 @@ import Testing
         #expect([0, 60].map { taken(&saving, after: .seconds($0)) } == [5, 20])
     }
 
-    @Test func timeoutsHaveSixUnitsAndAreNeverShortened() {
+    @Test func timeoutsHaveSixUnits() {
         let read = ["7n", "7u", "7m", "7S", "7M", "7H"].map { Array($0.utf8).withUnsafeBytes(RequestHead.parseTimeout) }
         #expect(read == [7, 7_000, 7_000_000, 7_000_000_000, 420_000_000_000, 25_200_000_000_000])
-        let amounts: [TimeAmount] = [
-            .nanoseconds(-1), .nanoseconds(99_999_999), .nanoseconds(100_000_001), .seconds(100),
-        ]
-        #expect(amounts.map(ClientConnection.timeoutText) == ["0n", "99999999n", "100001u", "100000m"])
-    }
-
-    // MARK: The client
-
-    /// The messages and the status of a call to which the server sends these frames.
-    private func outcome(limit: Int = 100, _ frames: RawFrame...) throws -> [String] {
-        let channel = EmbeddedChannel()
-        defer { _ = try? channel.finish(acceptAlreadyClosed: true) }
-        var configuration = RPCClientConfiguration()
-        configuration.maxReceiveMessageBytes = limit
-        let connection = ClientConnection(
-            eventLoop: channel.eventLoop, configuration: configuration, scheme: "http", authority: "x")
-        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try channel.pipeline.syncOperations.addHandler(connection)
-        var seen: [String] = []
-        let call = ClientCall(consumesAtOnce: true) { event in
-            if case .message(let bytes) = event { seen.append("\(bytes)") }
-            if case .closed(let status, _) = event { seen.append("\(status.code)") }
-        }
-        connection.open(call, path: "/a/b", metadata: [], timeout: nil)
-        connection.finishSending(call)
-        channel.embeddedEventLoop.run()
-        try channel.writeInbound(ByteBuffer(bytes: ([RawFrame(type: RawFrame.settings)] + frames).flatMap(\.bytes)))
-        return seen
-    }
-
-    private func headers(_ fields: (String, String)..., ends: Bool = true) -> RawFrame {
-        RawFrame(type: RawFrame.headers, flags: ends ? 5 : 4, stream: 1, payload: hpack(fields))
-    }
-
-    @Test func aLongMessageIsRejectedByAPrefixThatArrivesInChunks() {
-        let call = ClientCall(consumesAtOnce: true) { _ in }
-        for chunk in [[0, 0], [0, 0, 11]] as [[UInt8]] {
-            chunk.withUnsafeBytes { call.received($0, maxMessageBytes: 10) }
-        }
-        #expect(call.failure?.code == .resourceExhausted)
-    }
-
-    /// gRPC's table "HTTP to gRPC status code mapping".
-    @Test func theClientUnderstandsTheResponsesOfAProxy() throws {
-        let codes: [Int: RPCCode] = [
-            200: .unknown, 400: .internal, 401: .unauthenticated, 403: .permissionDenied, 404: .unimplemented,
-            429: .unavailable, 500: .unknown, 502: .unavailable, 503: .unavailable, 504: .unavailable,
-        ]
-        for (status, code) in codes {
-            #expect(try outcome(headers((":status", "\(status)"))) == ["\(code)"], "\(status)")
-        }
-    }
-
-    /// gRPC's table of HTTP/2 errors.
-    @Test func theClientUnderstandsAReset() throws {
-        let codes: [UInt32: RPCCode] = [
-            0: .internal, 1: .internal, 7: .unavailable, 8: .cancelled, 11: .resourceExhausted, 12: .permissionDenied,
-        ]
-        for (error, code) in codes {
-            let reset = RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(error))
-            #expect(try outcome(reset) == ["\(code)"], "\(error)")
-        }
-    }
-
-    @Test func theClientTakesOnlyWholePlainMessagesWithinItsLimit() throws {
-        func response(_ body: [UInt8], status: String = "0") throws -> [String] {
-            try outcome(
-                limit: 2, headers((":status", "200"), ("content-type", "application/grpc"), ends: false),
-                RawFrame(type: RawFrame.data, stream: 1, payload: body), headers(("grpc-status", status)))
-        }
-        #expect(try response(grpcMessage([1, 2]) + grpcMessage([])) == ["[1, 2]", "[]", "ok"])
-        #expect(try response(grpcMessage([1, 2, 3])) == ["resourceExhausted"])
-        #expect(try response(grpcMessage([1], flag: 1)) == ["internal"])
-        #expect(try response(grpcMessage([1]) + [0]) == ["[1]", "internal"])
-        #expect(try response([], status: "17") == ["unknown"] && response([], status: "x") == ["unknown"])
     }
 
     @Test func aKeepaliveTimeoutOfZeroNeverCloses() {

@@ -160,14 +160,6 @@ import Testing
         for bad in ["", "5", "S", "-1S", "1.5S", "123456789S", "1s", " 1S"] {
             #expect(parse(bad) == nil, "\(bad)")
         }
-        let amounts: [TimeAmount] = [
-            .nanoseconds(1), .milliseconds(7), .seconds(5), .seconds(100_000), .hours(50_000),
-        ]
-        for amount in amounts {
-            let read = parse(ClientConnection.timeoutText(amount)) ?? 0
-            #expect(read >= UInt64(amount.nanoseconds))
-            #expect(Double(read) <= Double(amount.nanoseconds) * 1.001 + 1)
-        }
     }
 
     @Test func rateBucketHoldsItsRate() {

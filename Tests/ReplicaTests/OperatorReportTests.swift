@@ -1,5 +1,6 @@
 // What the replica tells operators and clients about leaders, members, users and leases, with all its numbers.
 import MoonraftStateMachine
+import MoonraftText
 import Testing
 
 @testable import MoonraftRaftCore

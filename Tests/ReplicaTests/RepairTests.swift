@@ -2,7 +2,6 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 
-import MoonraftStorage
 import Testing
 
 @testable import MoonraftReplica

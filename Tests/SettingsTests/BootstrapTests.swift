@@ -2,6 +2,8 @@
 
 import Foundation
 import MoonraftDNS
+import MoonraftTOML
+import MoonraftText
 import Testing
 
 @testable import MoonraftSettings

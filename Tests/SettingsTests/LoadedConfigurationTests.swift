@@ -1,6 +1,8 @@
 // A node must start with exactly the settings that its file, environment and flags give, or fail with the position
 // of the error. Each test loads from strings and compares values or whole error texts.
 
+import MoonraftTOML
+import MoonraftText
 import Testing
 
 @testable import MoonraftSettings

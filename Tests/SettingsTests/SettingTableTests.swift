@@ -4,6 +4,7 @@
 
 import Foundation
 import MoonraftRPC
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftSettings

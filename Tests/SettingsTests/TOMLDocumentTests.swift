@@ -2,6 +2,7 @@
 // notations for tables. The documents below are short enough to count the positions by eye; a random test compares
 // positions with those that its generator recorded.
 
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftSettings

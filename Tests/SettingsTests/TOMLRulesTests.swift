@@ -1,6 +1,7 @@
 // The rules of TOML 1.0, each with what it allows and what it forbids. A value is compared in the form in which the
 // server itself writes it.
 
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftSettings

@@ -1,4 +1,4 @@
-import MoonraftStorage
+import MoonraftDisk
 import Testing
 
 @testable import MoonraftSimulation

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftKVCodec
 import MoonraftStorage
 import Testing
 

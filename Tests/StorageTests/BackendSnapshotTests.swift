@@ -1,4 +1,6 @@
 import Foundation
+import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftStorage
 import Testing
 

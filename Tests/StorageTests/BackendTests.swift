@@ -1,5 +1,7 @@
 import CMoonraftLMDB
 import Foundation
+import MoonraftDisk
+import MoonraftKVCodec
 @testable import MoonraftStorage
 import Testing
 

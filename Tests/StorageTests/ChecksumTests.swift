@@ -1,5 +1,6 @@
 import CMoonraftLMDB
 import Foundation
+import MoonraftDisk
 import MoonraftKVCodec
 import Testing
 

@@ -1,6 +1,6 @@
 // A replacement that fails leaves the old file and no other. SmallFileTests covers crashes.
 
-import MoonraftStorage
+import MoonraftDisk
 import Testing
 
 @Suite struct FileReplacementTests {

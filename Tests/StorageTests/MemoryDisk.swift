@@ -1,4 +1,4 @@
-import MoonraftStorage
+import MoonraftDisk
 
 /// A disk in memory that can fail at the Nth operation and knows which sectors are durable.
 ///

@@ -1,6 +1,6 @@
 // A crash at any point leaves the old or the new content, and a file that can be replaced again.
 
-import MoonraftStorage
+import MoonraftDisk
 import Testing
 
 @Suite struct SmallFileTests {

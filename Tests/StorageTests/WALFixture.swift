@@ -1,4 +1,5 @@
 import CMoonraftSupport
+import MoonraftDisk
 import MoonraftStorage
 
 /// An entry that owns its bytes, so that logs can be compared as values.

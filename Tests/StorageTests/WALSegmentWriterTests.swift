@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftDisk
 import Testing
 
 @testable import MoonraftStorage

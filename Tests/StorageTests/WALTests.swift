@@ -1,3 +1,4 @@
+import MoonraftDisk
 import MoonraftStorage
 import Testing
 

@@ -2,10 +2,11 @@
 
 import Foundation
 import Logging
+import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftSettings
+import MoonraftTOML
 
 @testable import MoonraftAPI
 @testable import MoonraftPluginHost
@@ -67,7 +68,7 @@ private final class ServedMember {
 
     private let server: APIServer
     let port: Int
-    private var client: RPCClient
+    private var client: BlockingClient
 
     init() throws {
         let directory = try emptyDirectory("member")
@@ -92,12 +93,12 @@ private final class ServedMember {
         node.start(sinks: server.sinks)
         try check(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
         port = try accepted(try server.rpc.bind(host: "127.0.0.1", port: 0)?.port)
-        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
+        client = try BlockingClient(port: port)
     }
 
     /// Waits only briefly for a response, because locks and watches may have none.
     func call(_ method: MoonraftAPI.Method, _ messages: [[UInt8]]) throws {
-        let stream = try client.openStream(method.path)
+        let stream = client.openStream(method.path)
         for message in method.flow == .bidirectional ? messages[...] : messages.prefix(1) { stream.send(message) }
         stream.closeSend()
         let response = stream.receive(timeout: .milliseconds(20))
@@ -105,7 +106,7 @@ private final class ServedMember {
         // The server closes a connection that cancels too many calls.
         if case .closed(let status, _) = response, status.code == .unavailable {
             client.close()
-            client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
+            client = try BlockingClient(port: port)
         }
     }
 }

@@ -1,6 +1,7 @@
 // What operators write.
 
 import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 
 @testable import MoonraftCryptography

@@ -1,4 +1,4 @@
-// Connections of the server and the client, without sockets. Each part of an input is one read.
+// Connections of the server, without sockets. Each part of an input is one read.
 
 import NIOCore
 import NIOEmbedded
@@ -34,10 +34,6 @@ func httpHarnesses() -> [Harness] {
         0x01, 0x81, 1, 2, 3, 4, 0x60, 0x89, 0x80, 0, 0, 0, 0, 0x80, 0x81, 0, 0, 0, 0, 0x62, 0x88, 0x82, 0, 0, 0, 0, 3,
         0xE8,
     ]
-    let response =
-        frame(4, []) + frame(1, flags: 4, stream: 1, [0x88] + block([("content-type", "application/grpc")]))
-        + frame(0, stream: 1, [0, 0, 0, 0, 1, 7])
-        + frame(1, flags: 5, stream: 1, block([("grpc-status", "0"), ("grpc-message", "a%20b")]))
     return [
         Harness("HTTP/2", seeds: calls) { try serve([preface] + parts($0)) },
         Harness("HTTP/1.1", seeds: requests) { try serve(parts($0)) },
@@ -52,7 +48,6 @@ func httpHarnesses() -> [Harness] {
                 if client.respond(&buffer).isLast { break }
             }
         },
-        Harness("gRPC client", seeds: [response]) { try receive(parts($0)) },
     ]
 }
 
@@ -108,23 +103,4 @@ private func serve(_ reads: [[UInt8]]) throws {
         channel.embeddedEventLoop.run()
     }
     try accepted(try channel.readOutbound(as: ByteBuffer.self))
-}
-
-/// Gives the client these reads as the response to one call.
-private func receive(_ reads: [[UInt8]]) throws {
-    let channel = EmbeddedChannel()
-    defer { _ = try? channel.finish(acceptAlreadyClosed: true) }
-    let connection = ClientConnection(
-        eventLoop: channel.eventLoop, configuration: RPCClientConfiguration(), scheme: "http", authority: "a")
-    try channel.pipeline.syncOperations.addHandler(connection)
-    try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-    var hasMessage = false
-    let call = ClientCall(consumesAtOnce: true) { if case .message = $0 { hasMessage = true } }
-    connection.open(call, path: "/t/Unary", metadata: [], timeout: nil)
-    connection.finishSending(call)
-    for read in reads where channel.isActive {
-        channel.embeddedEventLoop.run()
-        try channel.writeInbound(ByteBuffer(bytes: read))
-    }
-    try check(hasMessage)
 }

@@ -1,6 +1,7 @@
 // The files of a data directory, and backups.
 
 import Foundation
+import MoonraftDisk
 import MoonraftStorage
 
 @testable import MoonraftBackup

@@ -1,5 +1,6 @@
 // JSON, tokens, audit files, times, and what moonctl reads.
 
+import MoonraftHTTPClient
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1

@@ -6,7 +6,6 @@ import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftReplica
 import MoonraftRPC
-import MoonraftSettings
 import MoonraftText
 import NIOCore
 import Synchronization

@@ -1,6 +1,6 @@
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
-import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 
 /// The output of `plugin check`, `plugin digest` and `audit verify`.

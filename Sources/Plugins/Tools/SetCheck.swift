@@ -1,5 +1,5 @@
 import MoonraftPluginRuntime
-import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 
 /// Finds errors in a new set for the cluster before it is stored, because later sets would inherit them.

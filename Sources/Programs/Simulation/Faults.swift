@@ -3,7 +3,6 @@
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 extension Simulation {
     func scheduleFault() {

@@ -4,7 +4,6 @@ import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 extension Simulation {
     // MARK: Messages

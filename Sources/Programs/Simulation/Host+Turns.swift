@@ -4,7 +4,6 @@ import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 extension Simulation {
     /// Far more rounds than a turn can need: all entries of a run, one per round.

@@ -2,7 +2,7 @@
 // be lost. Directory entries that were not synced are lost from the last one backwards. An operation fails when
 // requested.
 
-import MoonraftStorage
+import MoonraftDisk
 
 /// One member's disk. It outlives the member's process.
 final class SimulatedDisk: Disk {

@@ -22,7 +22,7 @@ struct Moonctl: AsyncParsableCommand {
               0    success
               1    the server rejected the request or did not respond in time; or the command or flag is unknown
               2    the user could not be authenticated; or lease timetolive, list or keep-alive failed
-              3    the input of txn is invalid
+              3    the input of txn or import is invalid
               4    a flag has an unknown value, or the command does not support the output format
               5    the server ended a watch, or snapshot save failed
               6    standard output could not be written
@@ -30,8 +30,8 @@ struct Moonctl: AsyncParsableCommand {
             """,
         subcommands: [
             AlarmCommands.self, AuthCommands.self, CallCommand.self, CompactionCommand.self, ContextCommands.self,
-            DefragCommand.self, DelCommand.self, ElectCommand.self, EndpointCommands.self, GetCommand.self,
-            LeaseCommands.self,
+            DefragCommand.self, DelCommand.self, EditCommand.self, ElectCommand.self, EndpointCommands.self,
+            ExportCommand.self, GetCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
             UserCommands.self, VersionCommand.self, WatchCommand.self,

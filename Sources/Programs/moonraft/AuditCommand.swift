@@ -4,7 +4,7 @@ import ArgumentParser
 import FoundationEssentials
 import MoonraftPluginSinks
 import MoonraftPluginTools
-import MoonraftSettings
+import MoonraftTOML
 
 struct AuditCommand: CommandGroup {
     static let configuration = CommandConfiguration(

@@ -3,7 +3,7 @@ import FoundationEssentials
 import Glibc
 import MoonraftPluginRuntime
 import MoonraftPluginTools
-import MoonraftSettings
+import MoonraftTOML
 
 struct AuditQueryCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "query", abstract: "Find audit records.")

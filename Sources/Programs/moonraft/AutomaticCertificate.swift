@@ -2,6 +2,7 @@ import FoundationEssentials
 import Glibc
 import MoonraftSettings
 import MoonraftTLS
+import MoonraftTOML
 
 /// The self-signed certificate of a node (`auto-tls`), in the files that etcd uses: `DATA/fixtures/client/cert.pem`.
 struct AutomaticCertificate {

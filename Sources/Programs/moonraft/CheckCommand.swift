@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftSettings
+import MoonraftTOML
 
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,6 +3,7 @@ import MoonraftMetrics
 import MoonraftRPC
 import MoonraftSettings
 import MoonraftTLS
+import MoonraftTOML
 import NIOCore
 import Synchronization
 

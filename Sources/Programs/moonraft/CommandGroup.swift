@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftSettings
+import MoonraftTOML
 
 /// A command that only holds subcommands. Calling it without one is an error, which scripts can see in the exit code.
 protocol CommandGroup: ParsableCommand {}

@@ -1,6 +1,7 @@
 import Logging
 import MoonraftNode
 import MoonraftSettings
+import MoonraftTOML
 
 /// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
 struct ConfigurationWatch {

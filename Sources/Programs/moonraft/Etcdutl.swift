@@ -6,7 +6,6 @@ import Glibc
 import MoonraftBackup
 import MoonraftNode
 import MoonraftSettings
-import MoonraftStorage
 
 struct Etcdutl: ParsableCommand {
     static let configuration = CommandConfiguration(

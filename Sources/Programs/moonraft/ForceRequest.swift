@@ -1,9 +1,9 @@
 import Glibc
 import Logging
+import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
 import MoonraftSettings
-import MoonraftStorage
 import NIOPosix
 
 /// Decides whether `force-new-cluster` takes effect. A setting tends to stay, and at every start it would drop the members

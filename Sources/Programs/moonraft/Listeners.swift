@@ -3,6 +3,7 @@ import Glibc
 import MoonraftPeering
 import MoonraftRPC
 import MoonraftSettings
+import MoonraftText
 import NIOCore
 
 /// Opens the listeners of a setting.

@@ -6,6 +6,7 @@ import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftSettings
+import MoonraftTOML
 
 /// A checked set of plugins, with its directory and environment.
 struct LoadedPlugins {

@@ -2,6 +2,7 @@ import ArgumentParser
 import CMoonraftSupport
 import Glibc
 import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 
 @main

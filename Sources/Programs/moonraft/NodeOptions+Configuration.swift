@@ -8,6 +8,7 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftText
 import NIOCore
 
 extension NodeOptions {

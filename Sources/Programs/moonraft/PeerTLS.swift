@@ -2,6 +2,8 @@ import Logging
 import MoonraftPeering
 import MoonraftSettings
 import MoonraftTLS
+import MoonraftTOML
+import MoonraftText
 import NIOCore
 
 /// TLS between members: certificates, their verification rules, and the handshake thread.

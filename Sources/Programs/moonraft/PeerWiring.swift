@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftBackup
+import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
@@ -12,7 +13,6 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
-import MoonraftStorage
 import NIOCore
 import NIOPosix
 import Synchronization

@@ -12,8 +12,8 @@ struct PluginCommand: CommandGroup {
         discussion: "'moonctl plugin' has these commands too, and those for a running cluster.",
         subcommands: [
             PluginNewCommand.self, PluginTestCommand.self, PluginCheckCommand.self, PluginDigestCommand.self,
-            PluginReplayCommand.self,
-            PluginScanCommand.self, PluginTypesCommand.self,
+            PluginPackCommand.self, PluginDraftCommand.self, PluginReplayCommand.self, PluginScanCommand.self,
+            PluginTypesCommand.self,
         ])
 
     /// The commands that only `moonctl plugin` has.

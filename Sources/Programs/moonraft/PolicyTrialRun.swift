@@ -7,6 +7,7 @@ import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftSettings
+import MoonraftTOML
 
 struct PolicyTrialOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Evaluate stored writes and keys as this user.", valueName: "name"))

@@ -8,6 +8,7 @@ import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 
 /// Reads the `[[plugin]]` tables of the configuration file again and replaces the set of plugins.

@@ -11,7 +11,7 @@ import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
-import MoonraftStorage
+import MoonraftText
 import Synchronization
 
 /// A node and its API server.

@@ -7,10 +7,10 @@ import Glibc
 import Logging
 import MoonraftBackup
 import MoonraftDNS
+import MoonraftDisk
 import MoonraftLogging
 import MoonraftNode
 import MoonraftSettings
-import MoonraftStorage
 
 struct ServeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "serve", abstract: "Run a member.")

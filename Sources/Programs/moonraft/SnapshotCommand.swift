@@ -6,6 +6,7 @@ import MoonraftBackup
 import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
+import MoonraftTOML
 
 struct SnapshotCommand: CommandGroup {
     static let configuration = CommandConfiguration(

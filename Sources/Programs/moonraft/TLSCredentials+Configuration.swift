@@ -3,6 +3,7 @@
 import Logging
 import MoonraftSettings
 import MoonraftTLS
+import MoonraftTOML
 
 /// The two sections of the settings with certificates.
 enum TLSUse: String, Sendable {

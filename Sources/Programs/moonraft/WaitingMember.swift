@@ -3,13 +3,13 @@
 
 import Glibc
 import Logging
+import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftSettings
-import MoonraftStorage
 import NIOCore
 import NIOPosix
 import Synchronization

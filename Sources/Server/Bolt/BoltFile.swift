@@ -4,7 +4,7 @@
 // must ascend and the pages that were visited are counted. The time is therefore bounded by the file's length, even for
 // a crafted file.
 
-import MoonraftStorage
+import MoonraftDisk
 
 /// A bbolt file that may be damaged. Used by one thread.
 package final class BoltFile {

@@ -1,7 +1,7 @@
 // Writes a new bbolt file from pairs in key order. Pages are written once, in the order in which they fill, and only
 // one page for each level of a tree is in memory.
 
-import MoonraftStorage
+import MoonraftDisk
 
 /// A new bbolt file under construction. Used by one thread.
 ///

@@ -1,4 +1,4 @@
-import MoonraftStorage
+import MoonraftDisk
 
 /// The part of a file that is in memory. It grows to the largest read requested so far. Used by one thread.
 package final class FileWindow {

@@ -1,5 +1,6 @@
 // Writes the changes of the state machine to the backend.
 
+import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStateMachine
 import MoonraftStorage

@@ -20,6 +20,7 @@
 // which has a higher index. Other entries may update the names and client URLs of old members; the state machine
 // rejects those, because these ids are no longer members.
 
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

@@ -1,6 +1,7 @@
 // Reads committed records from bucket `key` of the backend.
 
 import Glibc
+import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStorage
 

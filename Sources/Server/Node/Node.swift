@@ -1,6 +1,7 @@
 // The running node: opens the data directory, starts the threads in order and stops them in reverse.
 
 import Glibc
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftMetrics
 import MoonraftRaftCore

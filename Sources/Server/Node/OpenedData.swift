@@ -1,5 +1,7 @@
 // Opens directory, backend, store, log and replica, in the order in which they need each other.
 
+import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica

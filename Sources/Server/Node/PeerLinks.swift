@@ -1,10 +1,10 @@
 // What the node needs from the transport between members. Peering implements it. A sole member has no peers and
 // uses `NoPeers`.
 
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 /// The connections to the other members. Any thread.
 package protocol PeerLinks: AnyObject, Sendable {

@@ -4,6 +4,8 @@
 // (Storage/Backend/BackendReplacement.swift). The next start removes files that a crash left behind, after recovery
 // has used them.
 
+import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica

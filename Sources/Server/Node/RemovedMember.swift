@@ -1,5 +1,5 @@
 import FoundationEssentials
-import MoonraftStorage
+import MoonraftDisk
 
 /// The data of a member that was removed from a cluster with managed membership. It may be the last copy of some
 /// writes, so it is set aside and not deleted when the same cluster admits the process again.

@@ -6,11 +6,11 @@
 // writes the log.
 
 import Glibc
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 /// The parts around the replica that the driver hands work to.
 struct ReplicaParts {

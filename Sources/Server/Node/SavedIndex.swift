@@ -4,6 +4,7 @@
 
 import CMoonraftSupport
 import Glibc
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftStateMachine
 import MoonraftStorage

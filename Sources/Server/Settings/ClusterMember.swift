@@ -1,6 +1,9 @@
 // `[[cluster.member]]`: one file for all members of a cluster. Each table holds the settings of one member, and
 // `--member NAME` selects the table of this process. Everything else in the file is shared; a table overrides it.
 
+import MoonraftTOML
+import MoonraftText
+
 extension Setting {
     /// A key of a member's table, and the setting that it sets for that member.
     struct MemberKey: Sendable {

@@ -1,3 +1,4 @@
+import MoonraftTOML
 import MoonraftText
 
 /// The flags of `moonraft`, with the syntax of Go's flag package, which etcd uses: one dash or two, and `--flag value`

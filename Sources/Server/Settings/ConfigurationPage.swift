@@ -1,3 +1,5 @@
+import MoonraftTOML
+
 /// Writes configurations as TOML: the effective one of a node, and the reference page of all settings.
 package enum ConfigurationPage {
     private static let width = 100

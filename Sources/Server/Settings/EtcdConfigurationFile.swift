@@ -1,3 +1,4 @@
+import MoonraftTOML
 import Yams
 
 /// Reads etcd's own configuration file (`etcd --config-file etcd.conf.yml`) as a list of its flags.

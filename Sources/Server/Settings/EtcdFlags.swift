@@ -1,3 +1,4 @@
+import MoonraftTOML
 import MoonraftText
 
 /// The flags of etcd 3.4 to 3.7 that have no setting here. Each is accepted or rejected by its value. The same applies

@@ -2,7 +2,8 @@
 // years, and change them without thought. Error messages follow etcd's `server/config/config.go`.
 
 import MoonraftDNS
-import MoonraftStorage
+import MoonraftDisk
+import MoonraftTOML
 import MoonraftText
 
 extension LoadedConfiguration {

@@ -3,6 +3,7 @@
 
 import Glibc
 import MoonraftDNS
+import MoonraftTOML
 import MoonraftText
 
 extension LoadedConfiguration {

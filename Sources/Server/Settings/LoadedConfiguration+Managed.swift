@@ -2,6 +2,8 @@
 // count at every start.
 
 import Glibc
+import MoonraftTOML
+import MoonraftText
 
 extension LoadedConfiguration {
     private static let patternKey = "cluster.peer-pattern"

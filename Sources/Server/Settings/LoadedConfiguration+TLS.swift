@@ -1,6 +1,9 @@
 // Rules between the settings of TLS and the URLs that use it. Error messages follow etcd's `server/embed/etcd.go`,
 // `config.go` and `client/pkg/transport/listener.go` where etcd has the rule.
 
+import MoonraftTOML
+import MoonraftText
+
 extension LoadedConfiguration {
     mutating func checkTLS() throws(ConfigurationError) {
         try checkVersions()

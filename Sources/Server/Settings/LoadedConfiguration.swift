@@ -1,4 +1,6 @@
 import MoonraftDNS
+import MoonraftTOML
+import MoonraftText
 
 /// A configuration that has passed all checks, and where each of its values came from.
 ///

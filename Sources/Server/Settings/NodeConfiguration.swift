@@ -1,5 +1,7 @@
 import MoonraftLogging
 import MoonraftRPC
+import MoonraftTOML
+import MoonraftText
 
 /// All settings of a node, typed and grouped like the sections of the TOML file.
 ///

@@ -1,3 +1,5 @@
+import MoonraftTOML
+
 /// `{name}` and `{index}` in the values of a file, with which all members can share it.
 struct Placeholders {
     let name: String

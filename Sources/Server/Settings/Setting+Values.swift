@@ -1,5 +1,6 @@
 // How a setting's value is read from TOML and from text, checked against its bounds, and printed.
 
+import MoonraftTOML
 import MoonraftText
 
 extension Setting {

@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// The complete definition of one setting.
 ///
 /// The parsers for the file, flags and environment variables, the error messages, the effective configuration and the

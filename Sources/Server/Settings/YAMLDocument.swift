@@ -1,3 +1,4 @@
+import MoonraftTOML
 import Yams
 
 /// Parses YAML with Yams, and follows etcd where the two differ.

@@ -1,5 +1,6 @@
 // Yams builds its tree recursively and has no limits of its own. CYaml is the event parser inside Yams.
 import CYaml
+import MoonraftTOML
 import MoonraftText
 
 /// Bounds on a YAML document, checked on the stream of events before Yams builds a tree from it.

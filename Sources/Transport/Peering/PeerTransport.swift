@@ -1,10 +1,10 @@
 // The interface of the peer transport, for any thread. The work is done on one event loop (PeerHub.swift).
 // docs/internals/peer-protocol.md describes the protocol.
 
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix

@@ -1,8 +1,8 @@
 // Sends one snapshot file. It uses a separate connection, so heartbeats need not wait behind it.
 
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
-import MoonraftStorage
 import NIOCore
 
 /// The arguments of `PeerTransport.sendSnapshot`.

@@ -3,9 +3,9 @@
 
 import CMoonraftSupport
 import Glibc
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
-import MoonraftStorage
 import NIOCore
 
 /// The names of received snapshots in their directory. They are built only from numbers, never from text that a

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
@@ -132,8 +133,8 @@ final class TestServer {
         try? group.syncShutdownGracefully()
     }
 
-    func client(_ configuration: RPCClientConfiguration = .init()) throws -> RPCClient {
-        try RPCClient.connect(host: "127.0.0.1", port: port, configuration: configuration).wait()
+    func client() throws -> BlockingClient {
+        try BlockingClient(port: port)
     }
 
     /// Runs `body` while the first loop stands still. The server then finds all that `body` has sent at once, so none

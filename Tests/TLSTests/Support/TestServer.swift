@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBlockingClient
 import MoonraftRPC
 import NIOConcurrencyHelpers
 import NIOCore
@@ -52,17 +53,16 @@ final class TestServer {
     deinit { try? server.close() }
 
     /// Connects with TLS, or without if there are no options.
-    func client(_ options: TLSContext.Options?, host: String = "node.test") throws -> RPCClient {
-        guard let options else { return try RPCClient.connect(host: "127.0.0.1", port: port).wait() }
+    func client(_ options: TLSContext.Options?, host: String = "node.test") throws -> BlockingClient {
+        guard let options else { return try BlockingClient(port: port) }
         let context = try TLSContext(options)
         var transport = TLSTransport(.client, on: HandshakeThreads(count: 1)) { context }
         transport.host = host
-        return try RPCClient.connect(host: "127.0.0.1", port: port) { [transport] _ in [transport.makeHandler()] }
-            .wait()
+        return try BlockingClient(port: port) { [transport] _ in [transport.makeHandler()] }
     }
 
     /// The response to one call, or its error.
-    func say(_ text: String, _ client: RPCClient) -> String {
+    func say(_ text: String, _ client: BlockingClient) -> String {
         switch client.unary(Self.path, Array(text.utf8), timeout: .seconds(30)) {
         case .success(let response): String(decoding: response.message, as: UTF8.self)
         case .failure(let status): "\(status.code): \(status.message)"

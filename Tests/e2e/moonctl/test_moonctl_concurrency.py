@@ -101,3 +101,12 @@ def test_wrong_arguments_have_the_same_exit_status(server, other):
     for arguments in (["lock"], ["elect"], ["elect", "a"], ["elect", "a", "b", "c"]):
         done = run([other, *server.ctl_flags, *arguments], check=False, env={"ETCDCTL_API": "3"})
         assert done.returncode == 128
+
+
+def test_a_program_does_not_outlive_its_lock(start, client):
+    """findings/command-outlives-its-lock.sh. This program also ignores SIGTERM."""
+    holder = start(moonctl_binary(), "lock", "outlived", "--", "sh", "-c", "trap '' TERM; echo $$ $ETCD_LOCK_KEY; exec sleep 600")
+    process, key = holder.lines(1)[0].split()
+    client.delete(key.encode())
+    assert holder.process.wait(30) == 1
+    assert not Path("/proc", process).exists()

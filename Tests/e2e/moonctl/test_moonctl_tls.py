@@ -81,12 +81,12 @@ def test_every_endpoint_of_the_cluster_is_asked_by_tls(server, files):
 
 
 def test_the_reason_is_shown(server, files):
-    for flags, reason in ((["--insecure-transport=false"], "unable to get local issuer certificate"),
+    for flags, reason in ((["--insecure-transport=false"], "not signed by a trusted authority"),
                           # The server's own words arrive before the end of the connection, or do not.
-                          (["--cacert", files["ca"]], "certificate required|bad certificate|--cert")):
-        done = run([moonctl_binary(), "--endpoints", server.address, "--command-timeout", "1s", *flags, "get", "k"],
+                          (["--cacert", files["ca"]], "client certificate|client's certificate")):
+        done = run([moonctl_binary(), "--endpoints", server.address, "--command-timeout", "1h", *flags, "get", "k"],
                    check=False)
-        assert re.match("Warning: no connection to %s: .*(%s)" % (server.address, reason), done.stderr), done.stderr
+        assert re.match("Error: no connection to %s: .*(%s)" % (server.address, reason), done.stderr), done.stderr
 
 
 @pytest.mark.moonraft

@@ -1,7 +1,7 @@
 // The incarnation table on disk: `DATA/member/incarnations`, with the same field 1 as in the handshake.
 
+import MoonraftDisk
 import MoonraftKVCodec
-import MoonraftStorage
 
 /// Reads and writes the incarnation table. The host saves it when the replica returns `HandshakeEffect.record`.
 package struct IncarnationStore {

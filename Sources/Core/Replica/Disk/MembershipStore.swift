@@ -2,10 +2,10 @@
 // reach the others and to vote. The content is a protobuf message, {1 index, 2 term, 3 confState, 4 members*}. It is empty
 // for a sole voter, which has nobody to ask for a repair.
 
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftStateMachine
-import MoonraftStorage
 
 /// The membership since a committed entry. The replica saves it again before it applies anything after a change.
 package struct SavedMembership: Equatable, Sendable {

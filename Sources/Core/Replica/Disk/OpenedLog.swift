@@ -1,6 +1,7 @@
 // Opens a member's log and discards what cannot be read. The term file records the loss before anything is erased,
 // and RaftCore+LostLog.swift keeps the loss from spreading.
 
+import MoonraftDisk
 import MoonraftStorage
 
 /// A log that continues the state in the backend.

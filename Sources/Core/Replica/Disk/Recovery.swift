@@ -8,6 +8,7 @@
 // repairs it (Replica+Repair.swift).
 
 import DequeModule
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine

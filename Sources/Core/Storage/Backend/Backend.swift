@@ -1,6 +1,7 @@
 import CMoonraftLMDB
 import CMoonraftSupport
 import Glibc
+import MoonraftDisk
 
 /// Space statistics of a backend.
 package struct BackendSizes: Equatable, Sendable {

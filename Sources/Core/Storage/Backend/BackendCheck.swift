@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftDisk
 
 /// Checks the file of an open backend while writes continue. It pins the last commit, so the backend cannot reuse pages
 /// until the check is released.

@@ -1,5 +1,7 @@
 import CMoonraftLMDB
 import Glibc
+import MoonraftDisk
+import MoonraftKVCodec
 import Synchronization
 
 /// An open LMDB environment with its buckets. It closes when the backend and all readers have been released.

@@ -1,3 +1,6 @@
+import MoonraftDisk
+import MoonraftKVCodec
+
 /// Why the backend cannot be opened, read or written.
 package enum BackendError: Error, Equatable, Sendable {
     /// The data does not fit into the configured map, and the whole transaction was dropped. Treat this like a full

@@ -16,6 +16,8 @@
 //             leaf: data size = low | high << 16; flags 1: the data is the number of the first
 //             overflow page, 2: the data is a named database
 
+import MoonraftDisk
+
 /// A data file that may be damaged. Used by one thread.
 package struct BackendFile {
     private static let magic: UInt64 = 0xBEEF_C0DE

@@ -1,6 +1,8 @@
 // Checks leaf pages in place, without copying their nodes, because every start reads all of them. See
 // BackendFile.swift for the format.
 
+import MoonraftDisk
+
 extension BackendFileWalker {
     /// The position of a node. Offsets are relative to the page.
     private struct Place {

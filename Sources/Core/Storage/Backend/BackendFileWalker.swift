@@ -1,5 +1,7 @@
 // Walks all trees of a data file. See BackendFile.swift for the format.
 
+import MoonraftDisk
+
 /// One walk. It remembers the visited pages, because each page may be used only once.
 final class BackendFileWalker {
     typealias Leaf = (

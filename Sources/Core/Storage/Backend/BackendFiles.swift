@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftDisk
 
 /// The files in a backend's directory.
 package enum BackendFiles {

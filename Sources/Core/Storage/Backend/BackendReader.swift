@@ -1,5 +1,6 @@
 import CMoonraftLMDB
 import Glibc
+import MoonraftKVCodec
 import Synchronization
 
 /// A reusable read transaction for one thread at a time.

@@ -7,6 +7,8 @@
 // Then a rename puts the new file in the old one's place, as with a received snapshot. It holds exactly the last
 // commit. After a crash before that, the next start removes the new file.
 
+import MoonraftDisk
+
 /// One rebuild. Used by one thread at a time; the writer's thread does the last steps.
 package final class BackendRebuild: @unchecked Sendable {
     // Unchecked: the copying thread hands it over to the writer's thread.

@@ -2,6 +2,7 @@
 // written twice, and a crash leaves either the old or the new file.
 
 import CMoonraftLMDB
+import MoonraftDisk
 
 /// A new file that is in place on disk but not active: until `activate`, readers still see the old state. Nothing
 /// may be written in that time.

@@ -5,6 +5,7 @@
 // free list and all buckets except `key`. Records never change, so the others can continue behind the last record that
 // was read. The steps read the file without LMDB, which may crash on a damaged page.
 
+import MoonraftDisk
 import MoonraftKVCodec
 
 /// One pass over a file. Used by one thread.

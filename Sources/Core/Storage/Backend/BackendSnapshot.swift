@@ -6,6 +6,7 @@
 // BackendFile.swift). Other pages may be read in the middle of a write, but nothing in the copy refers to them.
 
 import CMoonraftLMDB
+import MoonraftDisk
 
 /// A consistent data file. Its pages cannot be reused until it is released, or its ``LongRead`` is over a limit.
 package final class BackendSnapshot: ByteSource {

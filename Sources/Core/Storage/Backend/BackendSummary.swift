@@ -5,6 +5,9 @@
 //
 // All numbers have 8 bytes, little-endian. The buckets are in the order of their names.
 
+import MoonraftDisk
+import MoonraftKVCodec
+
 /// The number of records in a bucket, and a sum that identifies them.
 struct BucketTally: Equatable, Sendable {
     var count: UInt64 = 0

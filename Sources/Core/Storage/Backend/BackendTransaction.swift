@@ -1,4 +1,5 @@
 import CMoonraftLMDB
+import MoonraftKVCodec
 
 /// A write transaction. It is valid inside the `Backend.update` call that provides it, on the same thread.
 package final class BackendTransaction {

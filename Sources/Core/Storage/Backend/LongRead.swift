@@ -5,6 +5,7 @@
 // checks all long reads between its commits, and releases the commit of one that is over a limit.
 
 import Glibc
+import MoonraftDisk
 import Synchronization
 
 /// The limits of one long read. The read has ended when this object is released. Any thread.

@@ -1,3 +1,5 @@
+import MoonraftKVCodec
+
 /// Notices records that a scan of bucket `key` skips. A damaged page can hide records, and a watcher would then miss
 /// their events. Above the last compaction, the revisions have no gaps.
 ///

@@ -3,6 +3,7 @@
 // `flush` has returned for, and how damage is told from an unfinished write.
 
 import DequeModule
+import MoonraftDisk
 
 /// A write-ahead log of Raft entries and hard state.
 ///

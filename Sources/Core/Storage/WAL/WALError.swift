@@ -1,3 +1,5 @@
+import MoonraftDisk
+
 /// Why the log cannot be opened or used.
 package enum WALError: Error, Equatable, Sendable {
     /// A disk operation failed. The log is then unusable: stop the process, and trust only what the next replay

@@ -35,6 +35,7 @@
 // snapshot {index u64, term u64}; end {last index u64}.
 
 import CMoonraftSupport
+import MoonraftDisk
 
 enum WALFormat {
     static let version: UInt32 = 1

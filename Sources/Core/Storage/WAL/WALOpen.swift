@@ -1,5 +1,7 @@
 // Creates and opens a log.
 
+import MoonraftDisk
+
 extension WAL {
     /// Whether the directory contains a log. An interrupted `create` does not count.
     package static func exists(disk: any Disk, directory: String) throws(WALError) -> Bool {

@@ -1,6 +1,8 @@
 // Reads a log back and repairs its end. The caller decides whether an unreadable end is cut off; other damage is
 // rejected. docs/internals/storage-format.md, "Recovery", explains the rules.
 
+import MoonraftDisk
+
 /// One pass over all segments, oldest first. It changes nothing on disk until all checks have passed.
 struct WALRecovery {
     let disk: any Disk

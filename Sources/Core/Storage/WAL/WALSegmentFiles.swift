@@ -1,5 +1,7 @@
 // Creates segment files. A file gets its final name only when its header is durable.
 
+import MoonraftDisk
+
 extension WAL {
     /// Creates the file of a future segment with its temporary name.
     static func makeSpare(disk: any Disk, directory: String, bytes: Int) throws(DiskError) -> WALSegmentWriter {

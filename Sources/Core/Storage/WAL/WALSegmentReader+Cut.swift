@@ -5,6 +5,7 @@
 // Damage changes bytes of a sector that was written.
 
 import CMoonraftSupport
+import MoonraftDisk
 
 extension WALSegmentReader {
     /// The unit that a disk writes completely or not at all.

@@ -1,3 +1,5 @@
+import MoonraftDisk
+
 /// A valid record: tag, offset and bytes match its checksum.
 struct WALRecord {
     let type: WALRecordType

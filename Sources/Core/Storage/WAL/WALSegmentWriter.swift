@@ -1,3 +1,5 @@
+import MoonraftDisk
+
 /// Writes one segment file in whole blocks, so that it can bypass the page cache.
 ///
 /// Nothing reads the log until the next start, so cached pages only cost memory and CPU time. Direct I/O needs aligned

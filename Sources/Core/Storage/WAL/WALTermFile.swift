@@ -1,3 +1,5 @@
+import MoonraftDisk
+
 /// `DATA/member/term`: what a member must still know when a part of its log cannot be read.
 ///
 /// The content of this `SmallFile` is five integers of 8 bytes, little-endian: cluster id, member id and salt of the

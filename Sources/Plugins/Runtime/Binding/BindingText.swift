@@ -1,4 +1,4 @@
-import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 
 /// TOML documents that contain only `[[plugin]]` tables. A plugin set keeps them as the operator wrote them.

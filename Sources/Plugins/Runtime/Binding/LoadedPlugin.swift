@@ -1,7 +1,7 @@
 import CMoonraftLua
 import MoonraftLogging
 import MoonraftPluginSinks
-import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 import Synchronization
 

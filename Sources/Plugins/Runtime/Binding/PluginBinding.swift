@@ -1,4 +1,4 @@
-import MoonraftSettings
+import MoonraftTOML
 
 /// Whether the binding's decisions take effect.
 package enum PluginMode: String, CaseIterable, Sendable {

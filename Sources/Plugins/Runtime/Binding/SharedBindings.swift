@@ -1,5 +1,3 @@
-import MoonraftSettings
-
 /// The set of plugins that all members of the cluster share, as one member has received it.
 package struct SharedBindings: Sendable {
     /// The activation that makes this set the active one.

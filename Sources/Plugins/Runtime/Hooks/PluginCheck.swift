@@ -1,5 +1,5 @@
 import CMoonraftLua
-import MoonraftSettings
+import MoonraftText
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 package enum PluginCheck {

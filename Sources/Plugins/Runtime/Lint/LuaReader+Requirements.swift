@@ -1,4 +1,4 @@
-import MoonraftSettings
+import MoonraftText
 
 /// The table of `req:require`. It is invalid for every request or for none, so its names can be checked here.
 extension LuaReader {

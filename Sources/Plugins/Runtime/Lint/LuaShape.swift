@@ -1,5 +1,3 @@
-import MoonraftSettings
-
 /// What is known about a value without running the code.
 indirect enum LuaShape: Sendable {
     case unknown

@@ -1,6 +1,6 @@
 import CMoonraftLua
 import MoonraftRPC
-import MoonraftSettings
+import MoonraftText
 
 /// The names that a plugin's code can use, and what is known about them.
 struct LuaVocabulary {

@@ -1,7 +1,7 @@
 // Checks the values of a binding against the schema and converts them for Lua.
 
 import CMoonraftLua
-import MoonraftSettings
+import MoonraftTOML
 import MoonraftText
 
 extension ConfigSchema {

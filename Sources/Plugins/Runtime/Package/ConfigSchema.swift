@@ -1,6 +1,6 @@
 import CMoonraftLua
 import Glibc
-import MoonraftSettings
+import MoonraftTOML
 
 /// The typed schema of one configuration key of a plugin, read from its manifest.
 package struct ConfigSchema: Sendable {

@@ -1,7 +1,7 @@
 import CMoonraftLua
 import Glibc
 import MoonraftPluginSinks
-import MoonraftSettings
+import MoonraftTOML
 
 /// The secrets and files of a checked configuration, by handle number from 1.
 package struct ConfigValues: Sendable {

@@ -1,4 +1,4 @@
-import MoonraftSettings
+import MoonraftTOML
 
 /// Why a plugin or a set of plugins cannot be loaded.
 package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible {

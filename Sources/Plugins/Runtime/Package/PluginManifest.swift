@@ -1,4 +1,5 @@
-import MoonraftSettings
+import MoonraftTOML
+import MoonraftText
 
 /// A group of host functions that a plugin only gets if its manifest lists it.
 package enum PluginCapability: String, CaseIterable, Sendable {

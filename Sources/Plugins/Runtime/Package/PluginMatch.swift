@@ -1,4 +1,5 @@
-import MoonraftSettings
+import MoonraftTOML
+import MoonraftText
 
 /// The requests that a binding applies to. Nil: not specified here.
 package struct PluginMatch: Sendable, Equatable {

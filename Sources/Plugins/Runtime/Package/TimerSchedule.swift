@@ -1,6 +1,6 @@
 import MoonraftPluginSinks
-import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftTOML
 import MoonraftText
 
 /// When a timer runs.

@@ -1,5 +1,5 @@
 import Glibc
-import MoonraftStorage
+import MoonraftDisk
 
 /// A small text file that is always replaced atomically.
 package struct AtomicFile: Sendable {

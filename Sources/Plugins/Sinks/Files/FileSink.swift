@@ -1,6 +1,6 @@
 import CMoonraftSupport
 import Glibc
-import MoonraftStorage
+import MoonraftDisk
 import MoonraftText
 
 /// A file to which lines are appended. It rotates by size and age and can have a hash chain. A batch is written

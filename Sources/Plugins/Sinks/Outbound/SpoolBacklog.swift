@@ -1,7 +1,7 @@
 import CMoonraftSupport
 import DequeModule
 import Glibc
-import MoonraftStorage
+import MoonraftDisk
 import Synchronization
 
 /// Keeps lines in files until the receiver has them, so that a crash loses none.

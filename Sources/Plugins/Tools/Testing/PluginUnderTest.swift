@@ -2,7 +2,7 @@ import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftRPC
-import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 
 /// One plugin loaded by a test, in the real sandbox, with fake clock, store and sinks.

@@ -1,6 +1,6 @@
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
-import MoonraftSettings
+import MoonraftTOML
 import Synchronization
 
 /// Evaluates past requests against a policy, without a node and without side effects (`plugin replay` and

@@ -1,6 +1,5 @@
 import FoundationEssentials
-import MoonraftPluginRuntime
-import MoonraftSettings
+import MoonraftTOML
 import MoonraftWire
 
 /// Users and roles, as a file declares them or as a cluster has them.

@@ -1,7 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
-import MoonraftRPC
-import MoonraftSettings
+import Moonraft
+import MoonraftTOML
 import MoonraftWire
 import SwiftProtobuf
 
@@ -56,7 +56,7 @@ struct AuthApplyCommand: ClientCommand {
 
     /// If the file has a new password for root, a client certificate may still identify the caller.
     private func logIn(_ wanted: Accounts) async throws(CommandError) -> Session {
-        let root = wanted.users["root"]?.password.map { GlobalOptions.Credentials.password(user: "root", password: $0) }
+        let root = wanted.users["root"]?.password.map { Credentials.password(user: "root", password: $0) }
         let session = try Session(self, printing: nil, user: root)
         do {
             try await session.authenticate()
@@ -76,7 +76,7 @@ struct AuthApplyCommand: ClientCommand {
     private static let wrongPassword = "authentication failed"
 
     private func apply(_ wanted: Accounts, _ session: Session) async throws(CommandError) {
-        let caller: String? = if case .password(let user, _) = session.options.credentials { user } else { nil }
+        let caller: String? = if case .password(let user, _) = session.options.credentials?.kind { user } else { nil }
         let present = try await read(session, verifying: wanted)
         let changes = AccountChange.plan(from: present, to: wanted, prunes: prune, caller: caller)
         for change in changes {
@@ -125,9 +125,9 @@ struct AuthApplyCommand: ClientCommand {
     }
 
     private func isValid(_ password: String, for name: String, _ session: Session) async throws(CommandError) -> Bool {
-        do throws(RPCStatus) {
+        do throws(CallError) {
             let login = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (name, password) }
-            let _: Etcdserverpb_AuthenticateResponse = try await session.client.call(.authenticate, login)
+            let _: Etcdserverpb_AuthenticateResponse = try await session.channel.call(.authenticate, login)
             return true
         } catch {
             if error.message.contains(Self.wrongPassword) { return false }

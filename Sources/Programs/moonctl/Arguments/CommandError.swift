@@ -1,5 +1,5 @@
 import Glibc
-import MoonraftRPC
+import Moonraft
 
 /// The exit codes. The numbers are etcdctl's (pkg/cobrautl/error.go).
 enum ExitStatus: Int32, Sendable {
@@ -28,18 +28,41 @@ struct CommandError: Error, Sendable {
         self.hint = hint
     }
 
+    init(_ error: CallError, of method: Method) {
+        self.init(
+            .error, error.clientText, hint: error.kind == .interrupted && method.effect == .write ? Self.inDoubt : nil)
+    }
+
+    /// Takes an error of the library.
+    init(_ error: any Error) {
+        switch error {
+        case let error as CommandError: self = error
+        case let error as CallError: self.init(.error, error.clientText)
+        case let error as MoonraftError:
+            self.init(
+                .error, error.callError?.clientText ?? error.message,
+                hint: error.code == .outcomeUnknown ? Self.inDoubt : nil)
+        case let error as PolicyRejection: self.init(.error, CallError(error.status, error.description).clientText)
+        case is CancellationError: self.init(.error, "context canceled")
+        default: self.init(.error, "\(error)")
+        }
+    }
+
+    private static let inDoubt = "The request was sent, so it may have taken effect."
+
     static func badArguments(_ message: String) -> CommandError {
         CommandError(.badArguments, message)
     }
 }
 
-extension RPCStatus {
+extension CallError {
     /// The message that etcd's Go client shows for this status (client/v3, toErr): etcd's own errors without a prefix,
     /// a deadline with the message of Go's context package, and everything else with its code.
     var clientText: String {
         if message.hasPrefix("etcdserver: ") { return message }
+        if origin == .connect || origin == .tls { return message }
         return switch code {
-        case .deadlineExceeded: "context deadline exceeded"
+        case .deadlineExceeded: "context deadline exceeded" + (cause.map { " (\($0))" } ?? "")
         case .cancelled: "context canceled"
         default: description
         }

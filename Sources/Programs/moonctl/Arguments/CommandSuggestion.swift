@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftSettings
+import MoonraftText
 
 /// Finds the command that an unknown word probably means. ArgumentParser makes suggestions only for flags.
 enum CommandSuggestion {

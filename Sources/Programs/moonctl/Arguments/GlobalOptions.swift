@@ -1,3 +1,4 @@
+import Moonraft
 import MoonraftText
 
 /// The options of all commands: where to connect, how long to wait and how to print.
@@ -10,15 +11,13 @@ struct GlobalOptions: Sendable {
     let keepaliveTime: Duration
     let keepaliveTimeout: Duration
     var credentials: Credentials?
-    let security: ClientSecurity
+    let tls: TLSOptions?
+    let isDebug: Bool
     /// The context from which some of the options come.
     let context: ClusterContext?
 
-    enum Credentials: Sendable {
-        case password(user: String, password: String)
-        /// A token that the user got elsewhere.
-        case token(String)
-    }
+    /// Long enough to go on to the next endpoint after one that does not respond.
+    var loginTimeout: Duration { max(commandTimeout, dialTimeout) }
 
     static let defaultEndpoints = ["127.0.0.1:2379"]
 
@@ -27,7 +26,8 @@ struct GlobalOptions: Sendable {
         var flags = try given.withEnvironment()
         format = try flags.outputFormat()
         context = try ContextChoice.apply(to: &flags)
-        if flags.debug == true { Self.describe(flags) }
+        isDebug = flags.debug == true
+        if isDebug { Self.describe(flags) }
         if let domain = flags.discoverySrv, !domain.isEmpty {
             endpoints = try Discovery.endpoints(
                 domain, service: flags.discoverySrvName ?? "", acceptsPlain: flags.insecureDiscovery ?? true)
@@ -39,7 +39,7 @@ struct GlobalOptions: Sendable {
         commandTimeout = flags.commandTimeout ?? .seconds(5)
         keepaliveTime = flags.keepaliveTime ?? .seconds(2)
         keepaliveTimeout = flags.keepaliveTimeout ?? .seconds(6)
-        security = try ClientSecurity(flags)
+        tls = try Self.tls(flags)
         credentials = try Self.credentials(
             user: flags.user ?? "", password: flags.password ?? "", token: flags.authJwtToken ?? "")
     }

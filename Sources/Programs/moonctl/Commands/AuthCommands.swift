@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 import SwiftProtobuf
 
@@ -25,10 +25,9 @@ struct AuthCommands: AsyncParsableCommand {
         func run() async throws(CommandError) {
             let session = try Session(self, printing: nil)
             try await session.authenticate()
-            do throws(RPCStatus) {
-                try await enable(session.client)
+            do throws(CallError) {
+                try await enable(session.channel)
             } catch {
-                session.explain(session.client)
                 throw CommandError(.error, error.clientText)
             }
             session.line("Authentication Enabled")
@@ -36,15 +35,15 @@ struct AuthCommands: AsyncParsableCommand {
     }
 
     /// Enables authentication. If the user root does not have the role root yet, grants it first.
-    private static func enable(_ client: ClusterClient) async throws(RPCStatus) {
+    private static func enable(_ client: ClusterChannel) async throws(CallError) {
         let request = Etcdserverpb_AuthEnableRequest()
-        do throws(RPCStatus) {
+        do throws(CallError) {
             let _: Etcdserverpb_AuthEnableResponse = try await client.call(.authEnable, request)
             return
         } catch {
             if error.message != "etcdserver: root user does not have root role" { throw error }
         }
-        do throws(RPCStatus) {
+        do throws(CallError) {
             var role = Etcdserverpb_AuthRoleAddRequest()
             role.name = "root"
             let _: Etcdserverpb_AuthRoleAddResponse = try await client.call(.roleAdd, role)

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftWire
 
 /// `call`: runs a procedure of a plugin. It never repeats a call, because the first one may have taken effect.

@@ -1,7 +1,8 @@
 import Glibc
+import Moonraft
 import NIOPosix
 
-/// Runs a program until it ends, with this process's standard streams.
+/// Runs a program until it ends. Its arguments are bytes, and it shares this process's terminal.
 enum ChildProcess {
     struct Failure {
         let reason: String
@@ -9,28 +10,35 @@ enum ChildProcess {
         let code: Int32
     }
 
-    /// Runs a program from PATH. `variables` are added after the inherited ones.
+    /// Runs a program from PATH. If the task is cancelled, the program gets SIGTERM, and after `grace` SIGKILL.
+    ///
+    /// - Parameters:
+    ///   - variables: added to the inherited ones.
+    ///   - descriptors: the files that replace the program's standard streams, by their numbers.
     /// - Returns: nil when it exited with 0; otherwise what happened.
-    static func run(_ words: [[UInt8]], adding variables: [String]) -> Failure? {
+    static func run(
+        _ words: [[UInt8]], adding variables: [String], descriptors: [Int32: Int32] = [:], grace: Duration = .seconds(1)
+    ) async -> Failure? {
         guard let name = words.first else { return nil }
-        var inherited: [[UInt8]] = []
-        if let file = fopen("/proc/self/environ", "r") {
-            defer { fclose(file) }
-            inherited = readAll(file).split(separator: 0).map(Array.init)
-        }
-        let names = variables.compactMap { $0.split(separator: "=").first.map { Array("\($0)=".utf8) } }
-        inherited.removeAll { variable in names.contains { variable.starts(with: $0) } }
         var process = pid_t()
-        let status = withPointers(words) { arguments in
-            withPointers(inherited + variables.map { Array($0.utf8) }) { environment in
-                posix_spawnp(
-                    &process, String(decoding: name, as: UTF8.self), nil, nil, arguments,
-                    environment)
-            }
-        }
+        let status = spawn(&process, words, environment(adding: variables), descriptors)
         if status != 0 {
             let reason = String(cString: strerror(status)).lowercased()
             return Failure(reason: "exec: \(GoText.quote(name)): \(reason)", code: 1)
+        }
+        let ended = OneShot<Void>()
+        NIOThreadPool.singleton.submit { [process] _ in
+            // Leaves the process unreaped, so that its id cannot belong to another one when a signal is sent.
+            var info = siginfo_t()
+            while waitid(P_PID, id_t(process), &info, WEXITED | WNOWAIT) < 0, errno == EINTR {}
+            ended.resolve(())
+        }
+        if await ended.wait() == nil {
+            kill(process, SIGTERM)
+            await withoutCancellation { [process] in
+                if await ended.wait(until: .now + grace) == nil { kill(process, SIGKILL) }
+                await ended.wait()
+            }
         }
         var result: Int32 = 0
         while waitpid(process, &result, 0) < 0, errno == EINTR {}
@@ -40,16 +48,45 @@ enum ChildProcess {
         return code == 0 ? nil : Failure(reason: "exit status \(code)", code: code)
     }
 
-    /// The same, while other tasks continue.
-    static func runAside(_ words: [[UInt8]], adding variables: [String]) async -> Failure? {
-        do {
-            return try await NIOThreadPool.singleton.runIfActive { run(words, adding: variables) }
-        } catch {
-            return Failure(reason: "\(error)", code: 1)
+    private static func spawn(
+        _ process: inout pid_t, _ words: [[UInt8]], _ environment: [[UInt8]], _ descriptors: [Int32: Int32]
+    ) -> Int32 {
+        var (actions, attributes, noSignals) = (posix_spawn_file_actions_t(), posix_spawnattr_t(), sigset_t())
+        posix_spawn_file_actions_init(&actions)
+        posix_spawnattr_init(&attributes)
+        defer {
+            posix_spawn_file_actions_destroy(&actions)
+            posix_spawnattr_destroy(&attributes)
+        }
+        for (number, descriptor) in descriptors { posix_spawn_file_actions_adddup2(&actions, descriptor, number) }
+        // The threads of Swift's tasks block all signals, and the program would inherit that.
+        sigemptyset(&noSignals)
+        posix_spawnattr_setsigmask(&attributes, &noSignals)
+        // NIO makes this process ignore SIGPIPE.
+        var ignored = noSignals
+        sigaddset(&ignored, SIGPIPE)
+        posix_spawnattr_setsigdefault(&attributes, &ignored)
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
+        return withPointers(words) { arguments in
+            withPointers(environment) { environment in
+                posix_spawnp(
+                    &process, String(decoding: words[0], as: UTF8.self), &actions, &attributes, arguments, environment)
+            }
         }
     }
 
-    private static func readAll(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {
+    private static func environment(adding variables: [String]) -> [[UInt8]] {
+        let names = variables.compactMap { $0.split(separator: "=").first.map { Array("\($0)=".utf8) } }
+        var inherited: [[UInt8]] = []
+        if let file = fopen("/proc/self/environ", "re") {
+            defer { fclose(file) }
+            inherited = readAll(file).split(separator: 0).map(Array.init)
+        }
+        return inherited.filter { variable in !names.contains { variable.starts(with: $0) } }
+            + variables.map { Array($0.utf8) }
+    }
+
+    static func readAll(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 16 << 10)
         while true {

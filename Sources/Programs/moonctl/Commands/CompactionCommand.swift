@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftWire
 
 /// `compaction`: deletes the history before a revision.

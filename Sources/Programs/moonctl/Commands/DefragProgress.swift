@@ -1,3 +1,4 @@
+import Moonraft
 import MoonraftProgress
 
 /// Shows the progress of a member's defragmentation. The call reports nothing until it ends, but the member's metrics
@@ -14,9 +15,9 @@ struct DefragProgress {
             let bar = ProgressBar("Defragmenting \(endpoint)")
             defer { bar.erase() }
             guard bar.isShown, let endpoint = try? Endpoint(endpoint) else { return }
+            let http = HTTPExchange(endpoint, tls: options.tls)
             while !Task.isCancelled {
-                let page = try? await HTTPExchange.send(
-                    "GET", "/metrics", to: endpoint, options.security, timeout: options.dialTimeout)
+                let page = try? await http.send("GET", "/metrics", timeout: options.dialTimeout)
                 let metrics = MetricsPage(page?.body ?? [], names: [Self.copied, Self.total])
                 // etcd does not report it. The bar then shows only the time.
                 let copied = metrics.count(Self.copied)

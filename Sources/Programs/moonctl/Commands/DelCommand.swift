@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftWire
 
 /// `del`: deletes one key or a range.

@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 
 /// `endpoint health | status | hashkv`: queries every endpoint separately.
@@ -36,7 +36,7 @@ struct EndpointCommands: AsyncParsableCommand {
                 for (index, endpoint) in endpoints.enumerated() {
                     group.addTask { (index, await check(endpoint, options)) }
                 }
-                var entries = endpoints.map { EndpointHealthReport.Entry(endpoint: $0.text) }
+                var entries = endpoints.map { EndpointHealthReport.Entry(endpoint: $0.description) }
                 for await (index, entry) in group { entries[index] = entry }
                 return entries
             }
@@ -52,17 +52,16 @@ struct EndpointCommands: AsyncParsableCommand {
     private static func check(
         _ endpoint: Endpoint, _ options: GlobalOptions
     ) async -> EndpointHealthReport.Entry {
-        var entry = EndpointHealthReport.Entry(endpoint: endpoint.text)
-        let client = ClusterClient([endpoint], options)
-        client.waitsForServer = false
-        do throws(RPCStatus) {
-            try await client.authenticate()
+        var entry = EndpointHealthReport.Entry(endpoint: endpoint.description)
+        let client = options.channel(to: [endpoint])
+        do throws(CallError) {
+            try await client.token(timeout: options.loginTimeout)
         } catch {
             entry.error = error.clientText
             return entry
         }
         let start = ContinuousClock.now
-        do throws(RPCStatus) {
+        do throws(CallError) {
             var request = Etcdserverpb_RangeRequest()
             request.key.append(contentsOf: Array("health".utf8))
             let _: Etcdserverpb_RangeResponse = try await client.call(.range, request)
@@ -73,7 +72,7 @@ struct EndpointCommands: AsyncParsableCommand {
         }
         entry.took = GoDuration.text(ContinuousClock.now - start)
         if !entry.isHealthy { return entry }
-        do throws(RPCStatus) {
+        do throws(CallError) {
             let response: Etcdserverpb_AlarmResponse = try await client.call(
                 .alarm, Etcdserverpb_AlarmRequest())
             if response.alarms.isEmpty { return entry }
@@ -107,7 +106,7 @@ struct EndpointCommands: AsyncParsableCommand {
             let session = try Session(self, printing: EndpointStatusReport.self)
             var entries: [(endpoint: String, status: Etcdserverpb_StatusResponse)] = []
             let failure = try await each(scope, session, "get the status of endpoint %") {
-                endpoint, client throws(RPCStatus) in
+                endpoint, client throws(CallError) in
                 entries.append(
                     (endpoint, try await client.call(.status, Etcdserverpb_StatusRequest())))
             }
@@ -136,7 +135,7 @@ struct EndpointCommands: AsyncParsableCommand {
             request.revision = rev
             var entries: [(endpoint: String, hash: Etcdserverpb_HashKVResponse)] = []
             let failure = try await each(scope, session, "get the hash of endpoint %") {
-                endpoint, client throws(RPCStatus) in
+                endpoint, client throws(CallError) in
                 entries.append((endpoint, try await client.call(.hashKV, request)))
             }
             try session.print(EndpointHashReport(entries: entries))
@@ -149,19 +148,17 @@ struct EndpointCommands: AsyncParsableCommand {
     /// - Returns: the last failure.
     static func each(
         _ scope: Scope, _ session: Session, _ purpose: String,
-        _ body: (String, ClusterClient) async throws(RPCStatus) -> Void
+        _ body: (String, ClusterChannel) async throws(CallError) -> Void
     ) async throws(CommandError) -> String? {
         try await session.authenticate()
         var failure: String?
         for endpoint in try await session.endpoints(cluster: scope.cluster) {
-            let client = ClusterClient(endpoint, of: session.client)
-            client.waitsForServer = false
-            do throws(RPCStatus) {
-                try await body(endpoint.text, client)
+            let client = session.channel.channel(to: endpoint)
+            do throws(CallError) {
+                try await body(endpoint.description, client)
             } catch {
                 failure = error.clientText
-                session.explain(client)
-                let what = purpose.replacing("%", with: endpoint.text)
+                let what = purpose.replacing("%", with: endpoint.description)
                 session.warn("Failed to \(what) (\(error.clientText))")
             }
         }

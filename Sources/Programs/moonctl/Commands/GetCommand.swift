@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 
 /// `get`: reads one key or a range.
@@ -42,15 +42,12 @@ struct GetCommand: ClientCommand {
 
     func run() async throws(CommandError) {
         let request = try request()
-        let session = try Session(self, printing: nil)
+        let session = try Session(self, printing: nil, valuesOnly: printValueOnly)
         if request.countOnly && session.options.format != .fields && !session.options.format.isReadable {
             throw .badArguments("--count-only is only for `--write-out=fields`")
         }
-        if printValueOnly {
-            if session.options.format != .simple {
-                throw .badArguments("print-value-only is only for `--write-out=simple`")
-            }
-            session.style.valuesOnly = true
+        if printValueOnly, session.options.format != .simple {
+            throw .badArguments("print-value-only is only for `--write-out=simple`")
         }
         try session.require(Etcdserverpb_RangeResponse.self)
         let response: Etcdserverpb_RangeResponse
@@ -121,31 +118,13 @@ struct GetCommand: ClientCommand {
     private static func readStream(
         _ request: Etcdserverpb_RangeRequest, _ session: Session
     ) async throws(CommandError) -> Etcdserverpb_RangeResponse {
-        try await session.authenticate()
-        do throws(RPCStatus) {
-            let deadline = ContinuousClock.now + session.options.commandTimeout
-            let stream = try await session.client.stream(.rangeStream, deadline: deadline)
-            stream.send(try ClusterClient.encode(request))
-            stream.closeSend()
-            var whole = Etcdserverpb_RangeResponse()
-            while true {
-                let left = deadline - ContinuousClock.now
-                switch stream.receive(timeout: max(.zero, left).timeAmount) {
-                case .message(let bytes):
-                    let part: Etcdserverpb_RangeStreamResponse = try ClusterClient.decode(bytes)
-                    merge(part.rangeResponse, into: &whole)
-                case .closed(let status, _):
-                    if status.code == .ok { return whole }
-                    throw status
-                case .timedOut:
-                    stream.cancel()
-                    throw RPCStatus(.deadlineExceeded, "context deadline exceeded")
-                }
+        var whole = Etcdserverpb_RangeResponse()
+        try await session.perform { client in
+            try await client.channel.stream(.rangeStream, request, .init(timeout: session.options.commandTimeout)) {
+                merge(try Etcdserverpb_RangeStreamResponse(decoding: $0).rangeResponse, into: &whole)
             }
-        } catch {
-            session.explain(session.client)
-            throw CommandError(.error, error.clientText)
         }
+        return whole
     }
 
     private static func merge(

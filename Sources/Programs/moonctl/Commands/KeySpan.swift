@@ -1,5 +1,5 @@
 import FoundationEssentials
-import MoonraftKVCodec
+import Moonraft
 
 /// The keys for `get`, `del` and `watch`: one key, `[key, end)`, a prefix, or all keys from one on.
 struct KeySpan: Equatable {
@@ -29,5 +29,5 @@ struct KeySpan: Equatable {
     }
 
     /// The first key after all keys with this prefix; one zero byte when there is none.
-    static func prefixEnd(_ prefix: Data) -> Data { Data(KeyRange.prefixEnd(Array(prefix))) }
+    static func prefixEnd(_ prefix: Data) -> Data { KeyRange.prefix(Key(bytes: prefix)).end?.bytes ?? zero }
 }

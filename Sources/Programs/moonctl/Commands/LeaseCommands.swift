@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftWire
 
 /// `lease grant | revoke | timetolive | list`, and `keep-alive` in its own file.

@@ -20,7 +20,7 @@ extension LocalPluginCommand {
 
 enum LocalPluginCommands {
     static let all: [any ParsableCommand.Type] = [
-        New.self, Test.self, Check.self, Replay.self, Scan.self, Digest.self, Types.self,
+        New.self, Test.self, Check.self, Replay.self, Scan.self, Digest.self, Pack.self, Types.self,
     ]
 
     struct New: LocalPluginCommand {
@@ -55,6 +55,13 @@ enum LocalPluginCommands {
     struct Digest: LocalPluginCommand {
         static let configuration = CommandConfiguration(
             commandName: "digest", abstract: "Prints the digests of plugins.")
+        @Argument(completion: .directory) var arguments: [String] = []
+    }
+
+    struct Pack: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "pack",
+            abstract: "Checks and tests a plugin, and prints it as an archive for the Swift library.")
         @Argument(completion: .directory) var arguments: [String] = []
     }
 

@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 
 /// `alarm list | disarm`.
@@ -81,9 +81,9 @@ struct DefragCommand: ClientCommand {
         }
         let session = try Session(self, printing: nil)
         let failure = try await EndpointCommands.each(scope, session, "defragment etcd member[%]") {
-            endpoint, client throws(RPCStatus) in
+            endpoint, client throws(CallError) in
             let progress = DefragProgress(endpoint, session.options)
-            do throws(RPCStatus) {
+            do throws(CallError) {
                 let _: Etcdserverpb_DefragmentResponse = try await client.call(
                     .defragment, Etcdserverpb_DefragmentRequest())
             } catch {

@@ -1,6 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
-import MoonraftSettings
+import Moonraft
 import MoonraftText
 import MoonraftWire
 
@@ -205,13 +204,13 @@ struct MoveLeaderCommand: ClientCommand {
         }
         let session = try Session(self, printing: MoveLeaderReport.self)
         guard let (client, leader) = try await Self.findLeader(session) else {
-            let endpoints = session.client.endpoints.map(\.text).joined(separator: " ")
+            let endpoints = session.endpoints.map(\.description).joined(separator: " ")
             throw .badArguments("no leader endpoint given at [\(endpoints)]")
         }
         var request = Etcdserverpb_MoveLeaderRequest()
         request.targetID = target
         let response: Etcdserverpb_MoveLeaderResponse
-        do throws(RPCStatus) {
+        do throws(CallError) {
             response = try await client.call(.moveLeader, request)
         } catch {
             throw CommandError(.error, error.clientText)
@@ -223,17 +222,16 @@ struct MoveLeaderCommand: ClientCommand {
     /// stops there.
     private static func findLeader(
         _ session: Session
-    ) async throws(CommandError) -> (ClusterClient, UInt64)? {
+    ) async throws(CommandError) -> (ClusterChannel, UInt64)? {
         try await session.authenticate()
-        for endpoint in session.client.endpoints {
-            let client = ClusterClient(endpoint, of: session.client)
-            do throws(RPCStatus) {
+        for endpoint in session.endpoints {
+            let client = session.channel.channel(to: endpoint)
+            do throws(CallError) {
                 let status: Etcdserverpb_StatusResponse = try await client.call(
                     .status, Etcdserverpb_StatusRequest())
                 if status.header.memberID == status.leader { return (client, status.leader) }
             } catch {
-                session.explain(client)
-                session.warn("Failed to get the status of endpoint \(endpoint.text) (\(error.clientText))")
+                session.warn("Failed to get the status of endpoint \(endpoint) (\(error.clientText))")
             }
         }
         return nil

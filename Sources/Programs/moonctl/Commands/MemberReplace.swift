@@ -7,7 +7,7 @@
 // interruption.
 
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 
 /// The steps for a given membership.
@@ -193,8 +193,8 @@ struct MemberReplace: ClientCommand {
 
     private static func promote(_ id: UInt64, _ session: Session) async throws(CommandError) -> Bool {
         try await session.authenticate()
-        do throws(RPCStatus) {
-            let _: Etcdserverpb_MemberPromoteResponse = try await session.client.call(
+        do throws(CallError) {
+            let _: Etcdserverpb_MemberPromoteResponse = try await session.channel.call(
                 .memberPromote, Etcdserverpb_MemberPromoteRequest.with { $0.id = id })
             session.line("Promoted \(String(id, radix: 16)).")
             return true

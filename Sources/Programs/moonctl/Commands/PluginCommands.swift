@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import MoonraftRPC
+import Moonraft
 import MoonraftText
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
@@ -73,19 +73,19 @@ struct PluginCommands: AsyncParsableCommand {
         func run() async throws(CommandError) {
             let session = try Session(self, printing: nil)
             var failures = 0
-            for endpoint in session.client.endpoints {
+            for endpoint in session.endpoints {
                 do throws(ConnectError) {
                     let response: ReloadResponse = try await ask("POST", "/plugins/reload", endpoint, session)
                     if response.ok {
-                        session.line("Reloaded the plugins of \(endpoint.text)")
+                        session.line("Reloaded the plugins of \(endpoint)")
                         continue
                     }
                     failures += 1
                     session.warn(
-                        "Failed to reload the plugins of \(endpoint.text) (\(response.error ?? "no reason"))")
+                        "Failed to reload the plugins of \(endpoint) (\(response.error ?? "no reason"))")
                 } catch {
                     failures += 1
-                    session.warn("Failed to reload the plugins of \(error.reason)")
+                    session.warn("Failed to reload the plugins of \(error)")
                 }
             }
             if failures > 0 { throw CommandError(.error, nil) }
@@ -106,10 +106,10 @@ struct PluginCommands: AsyncParsableCommand {
         for endpoint in try await session.endpoints(cluster: scope.cluster) {
             do throws(ConnectError) {
                 let plugins: [PluginEntry.Plugin] = try await ask("GET", "/plugins", endpoint, session)
-                entries += plugins.map { PluginEntry(endpoint: endpoint.text, plugin: $0) }
+                entries += plugins.map { PluginEntry(endpoint: endpoint.description, plugin: $0) }
             } catch {
                 isComplete = false
-                session.warn("Failed to get the plugins of \(error.reason)")
+                session.warn("Failed to get the plugins of \(error)")
             }
         }
         let result = report(entries)
@@ -124,21 +124,20 @@ struct PluginCommands: AsyncParsableCommand {
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
     ) async throws(ConnectError) -> Response {
         // A token that a plugin has issued is valid on one member only.
-        let client = ClusterClient([endpoint], session.options)
-        client.waitsForServer = false
-        do throws(RPCStatus) {
-            try await client.authenticate()
+        let options = session.options
+        let token: String?
+        do throws(CallError) {
+            token = try await options.channel(to: [endpoint]).token(timeout: options.loginTimeout)
         } catch {
-            throw ConnectError(client.connectFailure ?? "\(endpoint.text): \(error.clientText)")
+            throw ConnectError(error.clientText).at(endpoint)
         }
-        let response = try await HTTPExchange.send(
-            method, path, to: endpoint, session.options.security, token: client.token,
-            timeout: session.options.commandTimeout)
+        let response = try await HTTPExchange(endpoint, tls: options.tls).send(
+            method, path, token: token, timeout: options.commandTimeout)
         do {
             return try JSONDecoder().decode(Response.self, from: Data(response.body))
         } catch {
             let text = SettingText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
-            throw ConnectError("\(endpoint.text): HTTP status \(response.status): \(text)")
+            throw ConnectError("\(endpoint): HTTP status \(response.status): \(text)")
         }
     }
 }

@@ -1,5 +1,5 @@
 import ArgumentParser
-import MoonraftRPC
+import Moonraft
 import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf
@@ -174,14 +174,13 @@ enum PluginSetCommands {
     private static func setsUnlessLockedOut(
         _ session: Session
     ) async throws(CommandError) -> Moonraftpb_PluginListResponse? {
-        do throws(RPCStatus) {
-            return try await session.client.call(.pluginList, Moonraftpb_PluginListRequest())
+        do throws(CallError) {
+            return try await session.channel.call(.pluginList, Moonraftpb_PluginListRequest())
         } catch {
             let isLockedOut =
                 error.code == .permissionDenied || error.code == .unauthenticated
                 || error.message == ApplyError.authenticationFailed.message
             if isLockedOut { return nil }
-            session.explain(session.client)
             throw CommandError(.error, error.clientText)
         }
     }

@@ -1,5 +1,5 @@
+import Moonraft
 import MoonraftWire
-import SwiftProtobuf
 
 /// The contents of a set: its bindings and the files of its packages, by name.
 struct PluginSetFiles {
@@ -20,7 +20,9 @@ struct PluginSetFiles {
         files["bindings"] = Array(set.bindings.utf8)
         for package in set.packages {
             let directory = package.shadow.isEmpty ? package.name : "\(package.name)@\(package.shadow)"
-            for file in try await Self.download(package, session) { files["\(directory)/\(file.path)"] = file.bytes }
+            for file in try await Self.download(package, session) {
+                files["\(directory)/\(file.path)"] = Array(file.data)
+            }
             if !package.shadow.isEmpty { shadows[directory] = package.name }
         }
     }
@@ -28,21 +30,14 @@ struct PluginSetFiles {
     /// Reads the files of one package from the cluster.
     static func download(
         _ package: Moonraftpb_PluginPackage, _ session: Session
-    ) async throws(CommandError) -> [(path: String, bytes: [UInt8])] {
-        var files: [(path: String, bytes: [UInt8])] = []
-        var request = Moonraftpb_PluginGetPieceRequest()
-        request.digest = package.digest
-        var count: UInt32 = 1
-        while request.index < count {
-            let chunk: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
-            count = chunk.count
-            request.index += 1
-            guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](chunk.data)) else {
-                throw CommandError(.error, "the package \(package.name) cannot be unpacked")
+    ) async throws(CommandError) -> [PluginArchive.File] {
+        do {
+            return try await MoonraftClient.Plugins.files(of: package.digest) {
+                try await session.call(.pluginGetPiece, $0)
             }
-            for file in part.files { files.append((file.path, [UInt8](file.data))) }
+        } catch {
+            throw error as? CommandError ?? CommandError(.error, "the package \(package.name) cannot be unpacked")
         }
-        return files
     }
 
     /// The differences between this set and another one, in the form of `diff -u`; empty if they are the same.

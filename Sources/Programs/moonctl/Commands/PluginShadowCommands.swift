@@ -16,11 +16,7 @@ struct PluginPromote: ClientCommand {
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        let session = try Session(self, printing: nil)
-        let text = try options.read()
-        var draft = try PluginSetDraft(try await PluginSetCommands.sets(session), options, text: text)
-        try draft.promote(shadow)
-        try await draft.store(session)
+        try await NewPluginSet.store(.promote(shadow), options, Session(self, printing: nil))
     }
 }
 
@@ -38,10 +34,6 @@ struct PluginDrop: ClientCommand {
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        let session = try Session(self, printing: nil)
-        let text = try options.read()
-        var draft = try PluginSetDraft(try await PluginSetCommands.sets(session), options, text: text)
-        try draft.drop(shadow)
-        try await draft.store(session)
+        try await NewPluginSet.store(.drop(shadow), options, Session(self, printing: nil))
     }
 }

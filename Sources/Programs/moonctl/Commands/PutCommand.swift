@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Moonraft
 import MoonraftWire
 
 /// `put`: writes one key. The value is the second argument or all of standard input.
@@ -14,6 +15,8 @@ struct PutCommand: ClientCommand {
               moonctl put config/motd < /etc/motd
               # A key that goes away with a lease
               moonctl put service/a 10.0.0.1 --lease=694d77aa9e38260f
+              # A key that goes away after ten minutes
+              moonctl put maintenance/web on --ttl=10m
               # A value that begins with a dash
               moonctl put -- offset -3
             """)
@@ -22,6 +25,8 @@ struct PutCommand: ClientCommand {
     @Argument(help: "The value. Without it, all of standard input is the value.") var value: RawArgument?
     @Argument(help: .ignored) var extra: [String] = []
     @Option(help: "Lease ID (in hexadecimal) to attach to the key.") var lease = "0"
+    @Option(help: "Delete the key after this time: seconds, or a duration such as 10m.", transform: Self.seconds)
+    var ttl: Int64?
     @Flag(help: "Update the key using its current lease.") var ignoreLease = false
     @Flag(help: "Update the key using its current value.") var ignoreValue = false
     @Flag(help: "Return the previous key-value pair before modification.") var prevKv = false
@@ -29,14 +34,36 @@ struct PutCommand: ClientCommand {
 
     func run() async throws(CommandError) {
         var input = StandardInput()
-        let request = try request { input.rest() }
+        var request = try request { input.rest() }
         let session = try Session(self, printing: Etcdserverpb_PutResponse.self)
-        let response: Etcdserverpb_PutResponse = try await session.call(.put, request)
+        if let ttl {
+            request.lease = try await session.perform { try await $0.leases.grant(ttl: .seconds(ttl)) }.rawValue
+        }
+        let response: Etcdserverpb_PutResponse
+        do {
+            response = try await session.call(.put, request)
+        } catch {
+            // After an unknown outcome, the key may exist and need its lease.
+            if ttl != nil, error.hint == nil {
+                try? await session.client.leases.revoke(LeaseID(rawValue: request.lease))
+            }
+            throw error
+        }
         try session.print(response)
+    }
+
+    private static func seconds(_ text: String) throws -> Int64 {
+        if let number = Int64(text) { return number }
+        let (seconds, fraction) = try GoDuration.parse(text).components
+        return seconds + (fraction > 0 ? 1 : 0)
     }
 
     /// - Parameter input: reads the value if it is not an argument.
     func request(input: () -> [UInt8] = { [] }) throws(CommandError) -> Etcdserverpb_PutRequest {
+        if let ttl, ttl <= 0 { throw .badArguments("--ttl must be positive") }
+        if ttl != nil, lease != "0" || ignoreLease {
+            throw .badArguments("--ttl cannot be used with --lease or --ignore-lease")
+        }
         var request = Etcdserverpb_PutRequest()
         request.key = Data(key.bytes)
         request.ignoreValue = ignoreValue

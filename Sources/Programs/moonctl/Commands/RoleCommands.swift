@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Moonraft
 import MoonraftWire
 
 /// `role add | delete | get | list | grant-permission | revoke-permission`.

@@ -11,17 +11,44 @@ enum ServerProgram {
     static func run(_ words: [String], for command: String) throws(CommandError) -> Never {
         let pointers = words.map { strdup($0) } + [nil]
         defer { for pointer in pointers { free(pointer) } }
-        // The program beside this one comes first, because it has the same version.
-        if let own = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") {
-            let directory = URL(fileURLWithPath: own).deletingLastPathComponent().path
-            execv(directory + "/moonraft", pointers)
-            // An image in the form of etcd's has only etcd's names.
-            if words.first == "etcdutl", Program.invokedName != "etcdutl" { execv(directory + "/etcdutl", pointers) }
+        // An image in the form of etcd's has only etcd's names.
+        let names = ["moonraft"] + (words.first == "etcdutl" && Program.invokedName != "etcdutl" ? ["etcdutl"] : [])
+        execv(try path(names, for: command), pointers)
+        throw missing(String(cString: strerror(errno)), for: command)
+    }
+
+    /// Runs a command and returns its standard output. It prints its errors itself.
+    static func output(of words: [String], input: Data = Data()) async throws(CommandError) -> Data {
+        let program = try path(["moonraft"], for: "a new set of plugins")
+        // Files, so that neither process waits for the other to empty a pipe.
+        guard let source = tmpfile(), let target = tmpfile(), Output.write(Array(input), fileno(source)) else {
+            throw CommandError(.error, "cannot write a temporary file: \(String(cString: strerror(errno)))")
         }
-        execvp("moonraft", pointers)
-        let reason =
-            errno == ENOENT ? "it is neither beside \(Program.name) nor on the PATH" : String(cString: strerror(errno))
-        throw CommandError(
+        defer { for file in [source, target] { fclose(file) } }
+        lseek(fileno(source), 0, SEEK_SET)
+        let failure = await ChildProcess.run(
+            ([program] + words).map { Array($0.utf8) }, adding: ["MOONCTL_FORWARDED=1"],
+            descriptors: [STDIN_FILENO: fileno(source), STDOUT_FILENO: fileno(target)])
+        if let failure {
+            throw CommandError(.error, failure.reason.hasPrefix("exit") ? nil : "moonraft: \(failure.reason)")
+        }
+        lseek(fileno(target), 0, SEEK_SET)
+        return Data(ChildProcess.readAll(target))
+    }
+
+    /// The program beside this one comes first, because it has the same version.
+    private static func path(_ names: [String], for command: String) throws(CommandError) -> String {
+        let own = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+        let beside = own.map { own in
+            names.map { URL(fileURLWithPath: own).deletingLastPathComponent().path + "/\($0)" }
+        }
+        let onPath = (environment("PATH") ?? "/usr/bin:/bin").split(separator: ":").map { "\($0)/moonraft" }
+        if let found = ((beside ?? []) + onPath).first(where: FileManager.default.isExecutableFile) { return found }
+        throw missing("it is neither beside \(Program.name) nor on the PATH", for: command)
+    }
+
+    private static func missing(_ reason: String, for command: String) -> CommandError {
+        CommandError(
             .error, "\(command) needs the program moonraft: \(reason)",
             hint: "Install moonraft on this machine. It does not have to run.")
     }

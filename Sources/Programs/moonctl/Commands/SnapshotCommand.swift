@@ -1,9 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
+import Moonraft
+import MoonraftDisk
 import MoonraftProgress
-import MoonraftRPC
-import MoonraftStorage
 import MoonraftWire
 
 /// `snapshot save`: saves the backend of one member to a file.
@@ -47,10 +47,11 @@ struct SnapshotCommands: AsyncParsableCommand {
             }
             try await session.authenticate()
             // As in etcdctl, there is no time limit by default, because a large backend takes long.
-            let deadline = global.commandTimeout.map { ContinuousClock.now + $0 }
+            var options = ClusterChannel.Options(timeout: global.commandTimeout)
+            (options.headers, options.retries) = ([("moonraft-snapshot-format", format)], false)
             var file = try PartFile(path)
             do throws(CommandError) {
-                let version = try await receive(session, format, deadline, &file)
+                let version = try await receive(session, options, &file)
                 try file.finish()
                 session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
                 if !version.isEmpty { session.line("Server version \(version)") }
@@ -63,42 +64,24 @@ struct SnapshotCommands: AsyncParsableCommand {
 
     /// Writes the data from the server to the file. Returns the server's version.
     private static func receive(
-        _ session: Session, _ format: String, _ deadline: ContinuousClock.Instant?, _ file: inout PartFile
+        _ session: Session, _ options: ClusterChannel.Options, _ file: inout PartFile
     ) async throws(CommandError) -> String {
-        do throws(RPCStatus) {
-            let connectBy = deadline ?? ContinuousClock.now + session.options.dialTimeout + .seconds(1)
-            let stream = try await session.client.stream(
-                .snapshot, metadata: [("moonraft-snapshot-format", format)], deadline: connectBy)
-            stream.send(try ClusterClient.encode(Etcdserverpb_SnapshotRequest()))
-            stream.closeSend()
-            var version = ""
-            let bar = ProgressBar("Saving")
-            defer { bar.erase() }
-            while true {
-                let left = deadline.map { max(.zero, $0 - ContinuousClock.now) } ?? .seconds(86_400)
-                switch stream.receive(timeout: left.timeAmount) {
-                case .message(let bytes):
-                    let response: Etcdserverpb_SnapshotResponse = try ClusterClient.decode(bytes)
-                    version = response.version
-                    if let reason = file.write([UInt8](response.blob)) {
-                        stream.cancel()
-                        throw RPCStatus(.unknown, "could not write snapshot: \(reason)")
-                    }
-                    bar.move(to: file.byteCount, of: file.byteCount &+ response.remainingBytes)
-                case .closed(let status, _):
-                    guard status.code == .ok else { throw status }
-                    return version
-                case .timedOut:
-                    stream.cancel()
-                    throw RPCStatus(.deadlineExceeded, "context deadline exceeded")
+        var version = ""
+        let bar = ProgressBar("Saving")
+        defer { bar.erase() }
+        do {
+            try await session.channel.stream(.snapshot, Etcdserverpb_SnapshotRequest(), options) {
+                let response = try Etcdserverpb_SnapshotResponse(decoding: $0)
+                version = response.version
+                if let reason = file.write([UInt8](response.blob)) {
+                    throw CommandError(.interrupted, "could not write snapshot: \(reason)")
                 }
+                bar.move(to: file.byteCount, of: file.byteCount &+ response.remainingBytes)
             }
         } catch {
-            session.explain(session.client)
-            // Errors of this command need no code before the message.
-            throw CommandError(
-                .interrupted, error.message.hasPrefix("could not") ? error.message : error.clientText)
+            throw CommandError(.interrupted, CommandError(error).message)
         }
+        return version
     }
 }
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftWire
 
 /// `txn`: reads comparisons, requests for success and requests for failure. An empty line ends each list. Sends all

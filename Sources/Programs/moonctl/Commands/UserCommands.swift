@@ -1,4 +1,5 @@
 import ArgumentParser
+import Moonraft
 import MoonraftText
 import MoonraftWire
 

@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 
 /// `watch`: prints events as they arrive, or runs a program for each one, until the server ends the watch.
@@ -42,8 +42,7 @@ struct WatchCommand: ClientCommand {
         request.progressNotify = progressNotify
         let session = try Session(self, printing: Etcdserverpb_WatchResponse.self)
         try await session.authenticate()
-        var watch = Watch(request: request, program: program.map(\.bytes), session: session)
-        try await watch.follow()
+        try await WatchPrinter(program: program.map(\.bytes), session: session).follow(request)
     }
 
     /// The key and the range end, from the arguments or the environment.
@@ -66,104 +65,43 @@ struct WatchCommand: ClientCommand {
     }
 }
 
-/// One watch. It may use several connections, one after the other.
-private struct Watch {
-    private enum End: Error {
-        /// The stream broke. The watch can continue on another one.
-        case lost
-        case failed(CommandError)
-    }
-
-    private static let reconnectPause = Duration.milliseconds(100)
-    private static let metadata = [("hasleader", "true")]
-
-    var request: Etcdserverpb_WatchCreateRequest
+/// Prints the responses of one watch.
+private struct WatchPrinter {
     let program: [[UInt8]]
     let session: Session
 
     /// Never returns without an error, because a watch only ends with one.
-    mutating func follow() async throws(CommandError) {
-        while true {
-            let stream: BlockingStream
-            do throws(RPCStatus) {
-                var hasWarned = false
-                stream = try await session.client.stream(.watch, metadata: Self.metadata) { reason in
-                    if !hasWarned { session.warn("Warning: no connection to \(reason)") }
+    func follow(_ request: Etcdserverpb_WatchCreateRequest) async throws(CommandError) {
+        var loop = WatchLoop(session.channel, request)
+        var (hasConnected, hasWarned) = (false, false)
+        do {
+            try await loop.run { update in
+                switch update {
+                case .connected: (hasConnected, hasWarned) = (true, false)
+                case .response(let response): try await show(response)
+                case .disconnected(let error):
+                    if error.origin == .tls, !hasConnected { throw CommandError(.error, error.message) }
+                    guard error.origin != .sent || !hasConnected, !hasWarned else { return }
+                    session.warn("Warning: \(error.clientText)")
                     hasWarned = true
                 }
-                var message = Etcdserverpb_WatchRequest()
-                message.createRequest = request
-                stream.send(try ClusterClient.encode(message))
-            } catch {
-                throw canceled(error.clientText)
             }
-            do throws(End) {
-                try receive(stream)
-            } catch {
-                if case .failed(let error) = error { throw error }
-            }
-            session.client.drop()
-            try? await Task.sleep(for: Self.reconnectPause)
-        }
-    }
-
-    private mutating func receive(_ stream: BlockingStream) throws(End) {
-        while true {
-            switch stream.receive() {
-            case .timedOut: continue
-            case .closed(let status, _):
-                if session.client.forgetToken(rejectedWith: status.message) { throw .lost }
-                session.client.moveOn(ifTurnedAwayWith: status)
-                switch status.code {
-                case .unavailable, .internal, .ok: throw .lost
-                default: throw .failed(canceled(status.clientText))
-                }
-            case .message(let bytes):
-                try take(bytes)
-            }
-        }
-    }
-
-    private mutating func take(_ bytes: [UInt8]) throws(End) {
-        let response: Etcdserverpb_WatchResponse
-        do throws(RPCStatus) {
-            response = try ClusterClient.decode(bytes)
+        } catch let end as WatchLoop.Canceled {
+            let error = canceled(Self.reason(end.response))
+            try session.print(end.response)
+            throw error
         } catch {
-            throw .failed(canceled(error.clientText))
-        }
-        if response.canceled, session.client.forgetToken(rejectedWith: response.cancelReason) { throw .lost }
-        do throws(CommandError) {
-            try show(response)
-        } catch {
-            throw .failed(error)
+            throw error as? CommandError ?? canceled(CommandError(error).message ?? "")
         }
     }
 
-    private mutating func show(_ response: Etcdserverpb_WatchResponse) throws(CommandError) {
-        if response.created && !response.canceled {
-            session.client.tokenWasAccepted()
-            // From here on no event may be missed, even if the connection breaks.
-            if request.startRevision <= 0 { request.startRevision = next(response.header.revision) }
-            return
-        }
-        if response.canceled {
-            session.warn("watch was canceled (\(Self.reason(response)))")
-            try session.print(response)
-            throw CommandError(.interrupted, "watch is canceled by the server")
-        }
-        if response.events.isEmpty {
-            if response.header.revision == 0 { return }
-            if !session.options.format.isReadable { session.line("progress notify: \(response.header.revision)") }
-            request.startRevision = max(request.startRevision, next(response.header.revision))
+    private func show(_ response: Etcdserverpb_WatchResponse) async throws(CommandError) {
+        if response.events.isEmpty, !session.options.format.isReadable {
+            session.line("progress notify: \(response.header.revision)")
         }
         try session.print(response)
-        for event in response.events {
-            try execute(event, revision: response.header.revision)
-            request.startRevision = max(request.startRevision, next(event.kv.modRevision))
-        }
+        for event in response.events { try await execute(event, revision: response.header.revision) }
     }
-
-    private func next(_ revision: Int64) -> Int64 { revision == .max ? revision : revision + 1 }
 
     private func canceled(_ reason: String) -> CommandError {
         session.warn("watch was canceled (\(reason))")
@@ -179,10 +117,10 @@ private struct Watch {
         }
         // If the watch was rejected before it began, the message is only the server's reason.
         if response.created { return response.cancelReason }
-        return RPCStatus(.failedPrecondition, response.cancelReason).clientText
+        return CallError(.failedPrecondition, response.cancelReason).clientText
     }
 
-    private func execute(_ event: Mvccpb_Event, revision: Int64) throws(CommandError) {
+    private func execute(_ event: Mvccpb_Event, revision: Int64) async throws(CommandError) {
         if program.isEmpty { return }
         let variables = [
             "ETCD_WATCH_REVISION=\(revision)",
@@ -190,7 +128,7 @@ private struct Watch {
             "ETCD_WATCH_KEY=\(GoText.quote(event.kv.key))",
             "ETCD_WATCH_VALUE=\(GoText.quote(event.kv.value))",
         ]
-        if let failure = ChildProcess.run(program, adding: variables) {
+        if let failure = await ChildProcess.run(program, adding: variables) {
             let words = program.map { GoText.quote($0) }.joined(separator: " ")
             session.warn("command [\(words)] error (\(failure.reason))")
             throw CommandError(.error, nil)

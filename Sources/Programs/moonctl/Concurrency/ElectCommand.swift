@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Moonraft
 import MoonraftWire
 
 /// `elect`: campaigns in an election until a signal arrives, or observes the leader.
@@ -25,23 +26,24 @@ struct ElectCommand: ClientCommand {
     func run() async throws(CommandError) {
         if !listen, proposal == nil { throw .badArguments("no proposal argument but -l not set") }
         let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
-        guard !listen, let proposal else { return try await session.observe(Data(name.bytes)) }
-        Interruption.catchSignals()
-        let lease = try await SessionLease(seconds: Self.ttl, session)
-        var request = V3electionpb_CampaignRequest()
-        request.name = Data(name.bytes)
-        request.lease = lease.id
-        request.value = Data(proposal.bytes)
-        let won: V3electionpb_CampaignResponse
-        do throws(CommandError) {
-            won = try await WaitingCall(session: session, lease: lease).call(.campaign, request)
-        } catch {
-            try? await lease.revoke(session)
-            throw error
+        let election = Key(bytes: Data(name.bytes))
+        guard !listen, let proposal else { return try await observe(election, session) }
+        try await Turn.take(election, value: Value(bytes: Data(proposal.bytes)), ttl: Self.ttl, session) {
+            try await Turn.hold($0, session)
         }
-        try session.print(try await session.pair(won.leader.key, lostText: "the election was lost at once"))
-        try await Interruption.wait(with: lease)
-        // Revoking the lease deletes the leader's key.
-        try await lease.revoke(session)
+    }
+
+    /// Prints each new leader.
+    private func observe(_ election: Key, _ session: Session) async throws(CommandError) {
+        try await session.perform { client in
+            try await client.withLeaderUpdates(of: election) { leaders in
+                for try await case let leader? in leaders {
+                    try session.print(
+                        Etcdserverpb_RangeResponse.with {
+                            ($0.header.revision, $0.kvs, $0.count) = (leader.modRevision.rawValue, [leader.message], 1)
+                        })
+                }
+            }
+        }
     }
 }

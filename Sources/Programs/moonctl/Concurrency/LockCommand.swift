@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
+import Moonraft
 import MoonraftWire
 
 /// `lock`: holds a named lock until a signal arrives, or while a program runs.
@@ -16,51 +17,27 @@ struct LockCommand: ClientCommand {
             """)
 
     @Argument(help: "The name of the lock.") var name: RawArgument
-    @Argument(help: "A program to run while the lock is held.") var program: [RawArgument] = []
+    @Argument(help: "A program to run while the lock is held. It is stopped if the lock is lost.") var program:
+        [RawArgument] = []
     @Option(help: "Timeout for the session, in seconds. (default: 10)", transform: GoNumber.integer) var ttl: Int64 = 10
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
         let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
-        Interruption.catchSignals()
-        let lease = try await SessionLease(seconds: ttl, session)
-        var request = V3lockpb_LockRequest()
-        request.name = Data(name.bytes)
-        request.lease = lease.id
-        let lock: V3lockpb_LockResponse
-        do throws(CommandError) {
-            lock = try await WaitingCall(session: session, lease: lease).call(.lock, request)
-        } catch {
-            // The next process in the queue must not wait for this one.
-            try? await lease.revoke(session)
-            throw error
+        let words = program.map(\.bytes)
+        let failure = try await Turn.take(Key(bytes: Data(name.bytes)), ttl: ttl, session) { lock in
+            if words.isEmpty {
+                try await Turn.hold(lock, session)
+                return nil as ChildProcess.Failure?
+            }
+            // If the lock is lost, the program has half of the lease's remaining time to stop.
+            return await ChildProcess.run(
+                words, adding: ["ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(lock.fencingToken)"],
+                grace: lock.lease.ttl / 10)
         }
-
-        if program.isEmpty {
-            try session.print(try await session.pair(lock.key, lostText: "lock lost on init"))
-            try await Interruption.wait(with: lease)
-            return try await lease.revoke(session)
-        }
-        let failure = await ChildProcess.runAside(
-            program.map(\.bytes),
-            adding: [
-                "ETCD_LOCK_KEY=\(String(decoding: lock.key, as: UTF8.self))", "ETCD_LOCK_REV=\(lock.header.revision)",
-            ])
-        try await lease.revoke(session)
         if let failure {
             session.warn("Error: \(failure.reason)")
             Glibc.exit(failure.code)
         }
-    }
-}
-
-extension Session {
-    /// The key that holds the position in a queue.
-    func pair(_ key: Data, lostText: String) async throws(CommandError) -> Etcdserverpb_RangeResponse {
-        var request = Etcdserverpb_RangeRequest()
-        request.key = key
-        let response: Etcdserverpb_RangeResponse = try await call(.range, request)
-        if response.kvs.isEmpty { throw CommandError(.error, lostText) }
-        return response
     }
 }

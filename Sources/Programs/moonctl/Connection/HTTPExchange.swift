@@ -1,68 +1,72 @@
-import MoonraftRPC
+import Moonraft
+import MoonraftHTTPClient
 import NIOCore
 import NIOHTTP1
-import NIOPosix
 
-/// Sends one HTTP request to an endpoint, on its own connection.
-enum HTTPExchange {
+/// Sends HTTP requests to one endpoint, one at a time. It keeps its connection, because a TLS handshake costs far more
+/// than a request.
+final class HTTPExchange {
     struct Response {
         let status: Int
         let body: [UInt8]
     }
 
+    private typealias Connection = (channel: any Channel, http: HTTPClientConnection)
+
     /// Far more than any response of the node.
     private static let maximumResponseBytes = 16 << 20
+
+    private let endpoint: Endpoint
+    private let dialer: Dialer
+    private var idle: Connection?
+
+    init(_ endpoint: Endpoint, tls: TLSOptions?) {
+        self.endpoint = endpoint
+        dialer = Dialer(tls: tls)
+    }
+
+    deinit { idle?.channel.close(promise: nil) }
 
     /// Sends a request without a body and reads the whole response. The content type proves to the node that the
     /// request does not come from a browser.
     /// - Parameters:
     ///   - token: the user's, for pages that need one.
     ///   - timeout: for connecting, and then for the response.
-    static func send(
-        _ method: String, _ path: String, to endpoint: Endpoint, _ security: ClientSecurity, token: String? = nil,
-        timeout: Duration
+    func send(
+        _ method: String, _ path: String, token: String? = nil, timeout: Duration
     ) async throws(ConnectError) -> Response {
         var headers: HTTPHeaders = [
             "Host": endpoint.authority, "User-Agent": Program.name, "Content-Type": "application/json",
-            "Content-Length": "0", "Connection": "close",
+            "Content-Length": "0",
         ]
         if let token { headers.add(name: "Authorization", value: token) }
         let head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path, headers: headers)
-        let loop = MultiThreadedEventLoopGroup.singleton.next()
-        let handshake = try security.handshake(with: endpoint, speaking: .http1, on: loop)
-        let connection = HTTPClientConnection(maximumResponseBytes: maximumResponseBytes, collectsBody: true)
+        var connection = idle.take().flatMap { $0.channel.isActive ? $0 : nil }
         do {
-            let channel = try await connect(endpoint, handshake, connection, timeout: timeout.timeAmount, on: loop)
-            defer { channel.close(promise: nil) }
-            try await handshake?.complete(before: channel.closeFuture, timeout: timeout.timeAmount)
-            let promise = loop.makePromise(of: HTTPClientConnection.Response.self)
-            let timer = loop.scheduleTask(in: timeout.timeAmount) {
-                promise.fail(HandshakeFailure("no response within \(GoDuration.text(timeout))"))
+            let open = if let connection { connection } else { try await connect(timeout: timeout) }
+            connection = open
+            let promise = open.channel.eventLoop.makePromise(of: HTTPClientConnection.Response.self)
+            let timer = open.channel.eventLoop.scheduleTask(in: .nanoseconds(timeout.nanoseconds)) {
+                promise.fail(ConnectError("no response within \(GoDuration.text(timeout))"))
             }
             defer { timer.cancel() }
-            loop.execute { connection.send(head) { promise.completeWith($0) } }
+            open.channel.eventLoop.execute { open.http.send(head) { promise.completeWith($0) } }
             let response = try await promise.futureResult.get()
+            idle = open
             return Response(status: Int(response.head.status.code), body: response.body)
         } catch {
-            handshake?.cancel()
-            throw ConnectError("\(endpoint.text): \(Endpoint.reason(error))")
+            connection?.channel.close(promise: nil)
+            throw ConnectError(error).at(endpoint)
         }
     }
 
-    private static func connect(
-        _ endpoint: Endpoint, _ handshake: Handshake?, _ connection: HTTPClientConnection, timeout: TimeAmount,
-        on loop: any EventLoop
-    ) async throws -> any Channel {
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
+    private func connect(timeout: Duration) async throws -> Connection {
+        try await dialer.connect(to: endpoint, applicationProtocol: "http/1.1", timeout: timeout) { channel in
             channel.eventLoop.makeCompletedFuture {
-                let pipeline = channel.pipeline.syncOperations
-                if let handshake { try pipeline.addHandlers(handshake.transport(channel)) }
-                try pipeline.addHandlers(connection.makeHandlers())
+                let http = HTTPClientConnection(maximumResponseBytes: Self.maximumResponseBytes, collectsBody: true)
+                try channel.pipeline.syncOperations.addHandlers(http.makeHandlers())
+                return (channel, http)
             }
-        }
-        return switch endpoint.address {
-        case .tcp(let host, let port): try await bootstrap.connect(host: host, port: port).get()
-        case .unix(let path): try await bootstrap.connect(unixDomainSocketPath: path).get()
         }
     }
 }

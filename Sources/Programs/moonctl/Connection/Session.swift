@@ -1,26 +1,27 @@
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 import SwiftProtobuf
 
 /// Everything that a command needs: the options, a client and the output.
-final class Session {
+final class Session: Sendable {
     let options: GlobalOptions
-    let client: ClusterClient
-    var style: OutputStyle
-    private var output = Output()
+    /// For commands that print the server's responses as they are.
+    let channel: ClusterChannel
+    let style: OutputStyle
 
     /// Rejects an output format that `report` does not support, before anything is sent.
     ///
     /// - Parameter fallback: the user if the options name none.
     init(
         _ command: some ClientCommand, printing report: (any Report.Type)?,
-        user fallback: GlobalOptions.Credentials? = nil
+        user fallback: Credentials? = nil, valuesOnly: Bool = false
     ) throws(CommandError) {
         var options = try GlobalOptions(command.global)
         options.credentials = options.credentials ?? fallback
         self.options = options
-        style = OutputStyle(isHex: options.isHex)
-        client = ClusterClient(try Self.parse(options.endpoints), options)
+        style = OutputStyle(isHex: options.isHex, valuesOnly: valuesOnly)
+        // Scripts for etcdctl count on it to wait for a server that is starting.
+        channel = options.channel(to: try Self.parse(options.endpoints), waits: Program.isEtcdctl)
         try report?.require(options.format)
         if type(of: command).isDangerous, let context = options.context {
             let user = context.user.isEmpty ? "" : ", as \(context.user)"
@@ -34,8 +35,9 @@ final class Session {
     }
 
     static func parse(_ texts: [String]) throws(CommandError) -> [Endpoint] {
+        if texts.isEmpty { throw .badArguments("there are no endpoints") }
         var endpoints: [Endpoint] = []
-        for text in texts { endpoints.append(try Endpoint(text)) }
+        for text in texts { endpoints.append(try Endpoint(argument: text)) }
         return endpoints
     }
 
@@ -45,42 +47,51 @@ final class Session {
         describe: (String) -> String = { $0 }
     ) async throws(CommandError) -> Response {
         try await authenticate()
-        do throws(RPCStatus) {
-            let response: Response = try await client.call(method, request)
-            for warning in client.takeWarnings() { warn("Warning: plugin \(warning)") }
-            return response
+        do throws(CallError) {
+            let (response, completion) = try await channel.call(
+                method.adjusted(for: request), request.encoded(), .init(timeout: options.commandTimeout))
+            for warning in completion.warnings { warn("Warning: plugin \(warning)") }
+            return try Response(decoding: response)
         } catch {
-            explain(client)
-            throw CommandError(code, describe(error.clientText))
+            let failure = CommandError(error, of: method.adjusted(for: request))
+            throw CommandError(code, describe(error.clientText), hint: failure.hint)
         }
     }
 
-    /// Gets the token. Commands with several clients do this first, so that the clients share it.
+    /// Runs a transaction of the library, and prints the warnings of plugins.
+    func respond(to transaction: Transaction) async throws(CommandError) -> Etcdserverpb_TxnResponse {
+        do { return try await call(.txn, transaction.request()) } catch { throw CommandError(error) }
+    }
+
+    var client: MoonraftClient { MoonraftClient(channel) }
+
+    /// Uses the library as the user in the options. If that fails, the command ends.
+    func perform<Output>(_ body: (MoonraftClient) async throws -> Output) async throws(CommandError) -> Output {
+        try await authenticate()
+        do { return try await body(client) } catch { throw CommandError(error) }
+    }
+
+    /// Gets the token. Commands with several channels do this first, so that the channels share it.
     func authenticate() async throws(CommandError) {
-        do throws(RPCStatus) {
-            try await client.authenticate()
+        do throws(CallError) {
+            try await channel.token(timeout: options.loginTimeout)
         } catch {
-            explain(client)
             throw CommandError(.badConnection, error.clientText)
-        }
-    }
-
-    /// Prints why there is no connection. The error that follows only says that the deadline has passed.
-    func explain(_ client: ClusterClient) {
-        if let failure = client.connectFailure {
-            warn("Warning: no connection to \(failure)")
         }
     }
 
     // MARK: Printing
 
     func print(_ report: some Report) throws(CommandError) {
+        var output = Output()
+        output.isStreamed = true
         try report.write(options.format, style, &output)
         output.flush()
     }
 
     /// Prints a result that is only a line of text. For programs it becomes an object with one field.
     func line(_ text: String) {
+        var output = Output()
         let object = ReadableValue.map([.init(name: "message", value: .text(text))])
         switch options.format {
         case .readableJSON: output.line(object.json(isIndented: false, .output))
@@ -91,23 +102,25 @@ final class Session {
     }
 
     func warn(_ text: String) {
+        var output = Output()
         output.error(text)
         output.flush()
     }
 
     // MARK: Endpoints
 
+    var endpoints: [Endpoint] { channel.configuration.endpoints }
+
     /// The endpoints in the options, or with `cluster` the client URLs of all members.
     func endpoints(cluster: Bool) async throws(CommandError) -> [Endpoint] {
-        if !cluster { return client.endpoints }
+        if !cluster { return endpoints }
         try await authenticate()
         var request = Etcdserverpb_MemberListRequest()
         request.linearizable = true
         let response: Etcdserverpb_MemberListResponse
-        do throws(RPCStatus) {
-            response = try await client.call(.memberList, request)
+        do throws(CallError) {
+            response = try await channel.call(.memberList, request)
         } catch {
-            explain(client)
             throw CommandError(
                 .error,
                 "failed to fetch endpoints from etcd cluster member list: \(error.clientText)")

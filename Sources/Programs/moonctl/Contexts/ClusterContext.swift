@@ -1,4 +1,5 @@
-import MoonraftSettings
+import Moonraft
+import MoonraftTOML
 
 /// How to reach one cluster: some of the global flags, under a name.
 struct ClusterContext: Equatable, Sendable {

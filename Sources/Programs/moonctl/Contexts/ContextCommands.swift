@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Moonraft
 
 /// `context list | use | add | remove | current`.
 struct ContextCommands: AsyncParsableCommand {
@@ -158,7 +159,7 @@ struct ContextCommands: AsyncParsableCommand {
             values[name] = String(cString: absolute)
             free(absolute)
         }
-        for endpoint in flags.endpoints ?? [] { _ = try Endpoint(endpoint) }
+        for endpoint in flags.endpoints ?? [] { _ = try Endpoint(argument: endpoint) }
         return values
     }
 

@@ -1,6 +1,6 @@
 import Glibc
-import MoonraftSettings
-import MoonraftStorage
+import MoonraftDisk
+import MoonraftTOML
 
 /// The contexts of this user, and which one is in use: `moonctl/contexts.toml` in XDG_CONFIG_HOME.
 struct ContextFile: Equatable, Sendable {

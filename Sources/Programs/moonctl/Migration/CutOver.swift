@@ -1,4 +1,4 @@
-import MoonraftRPC
+import Moonraft
 import MoonraftStateMachine
 
 /// The moment at which clients switch from etcd to the new cluster: etcd rejects writes, the last revisions and the
@@ -17,11 +17,12 @@ struct CutOver {
     private let to: Session
     private let source: EtcdSource
     private let target: ImportTarget
-    private let forward: () throws -> Void
+    private let forward: () async throws -> Void
 
     /// - Parameter forward: sends the changes that have arrived.
     init(
-        from: Session, to: Session, _ source: EtcdSource, _ target: ImportTarget, forward: @escaping () throws -> Void
+        from: Session, to: Session, _ source: EtcdSource, _ target: ImportTarget,
+        forward: @escaping () async throws -> Void
     ) {
         self.from = from
         self.to = to
@@ -43,7 +44,7 @@ struct CutOver {
         let revision: Int64
         do {
             // From here on etcd rejects every write, so none can be missed.
-            try source.rejectWrites()
+            try await source.rejectWrites()
             revision = try await bringRest(accounts, known, until: begin + Self.longest)
         } catch {
             try await reopen(signals, after: error)
@@ -63,12 +64,12 @@ struct CutOver {
     private func bringRest(
         _ accounts: SourceAccounts, _ known: [Int64: LeaseTime], until deadline: ContinuousClock.Instant
     ) async throws -> Int64 {
-        let revision = try source.place().revision
+        let revision = try await source.place().revision
         while target.last.main < revision {
-            if ContinuousClock.now > deadline { throw RPCStatus(.unavailable, "the cut-over took too long") }
-            try forward()
+            if ContinuousClock.now > deadline { throw CallError(.unavailable, "the cut-over took too long") }
+            try await forward()
         }
-        let count = try source.keyCount()
+        let count = try await source.keyCount()
         guard target.keyCount == count else {
             throw Migration.Stop("etcd has \(count) keys at revision \(revision), but \(target.keyCount) have arrived")
         }
@@ -81,16 +82,16 @@ struct CutOver {
         guard version == accounts.version else {
             throw SourceChanges.Ended(reason: "users or roles of etcd have just changed", isTemporary: true)
         }
-        let leases = try source.leases(known: known, deadline: .now + Self.leaseTime)
-        try target.replace(leases: leases.map { $1.record($0) })
+        let leases = try await source.leases(known: known, deadline: .now + Self.leaseTime)
+        try await target.replace(leases: leases.map { $1.record($0) })
         return revision
     }
 
     /// Opens the new cluster. etcd stays closed whatever happens now, because the new cluster may be open already.
     private func open(_ signals: HeldSignals) async throws {
-        let reason = await insist(signals, to) { () throws(RPCStatus) in
-            do throws(RPCStatus) {
-                try target.finish()
+        let reason = await insist(signals, to) { () async throws(CallError) in
+            do throws(CallError) {
+                try await target.finish()
             } catch {
                 // An earlier attempt has succeeded, and its response was lost.
                 if error.message != ApplyError.notImporting.message { throw error }
@@ -105,7 +106,7 @@ struct CutOver {
 
     /// Lets etcd accept writes again.
     private func reopen(_ signals: HeldSignals, after cause: any Error) async throws {
-        let reason = await insist(signals, from) { () throws(RPCStatus) in try source.acceptWrites() }
+        let reason = await insist(signals, from) { () async throws(CallError) in try await source.acceptWrites() }
         guard let reason else { return }
         throw Migration.Stop(
             "the cut-over failed (\(cause)), and etcd may still reject writes (\(reason)): run `etcdctl alarm disarm`")
@@ -115,18 +116,17 @@ struct CutOver {
     ///
     /// - Returns: the last error; nil after success.
     private func insist(
-        _ signals: HeldSignals, _ session: Session, _ call: () throws(RPCStatus) -> Void
+        _ signals: HeldSignals, _ session: Session, _ call: () async throws(CallError) -> Void
     ) async -> String? {
         let deadline = ContinuousClock.now + Self.patience
         let earlierSignals = signals.count
         while true {
-            do throws(RPCStatus) {
-                _ = try await session.client.connection()
-                try call()
+            do throws(CallError) {
+                try await call()
                 return nil
             } catch {
                 if ContinuousClock.now > deadline || signals.count > earlierSignals { return error.message }
-                session.client.moveOn()
+                session.channel.leaveMember()
             }
             try? await Task.sleep(for: .milliseconds(200))
         }

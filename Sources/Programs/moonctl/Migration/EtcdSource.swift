@@ -1,13 +1,13 @@
 import FoundationEssentials
+import Moonraft
 import MoonraftKVCodec
-import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf
 
-/// The running etcd from which data is migrated. All calls block, except those that are marked `async`.
+/// The running etcd from which data is migrated.
 final class EtcdSource {
-    private let client: ClusterClient
+    private let client: ClusterChannel
     /// How long a call may take.
     var timeout = Duration.seconds(10)
 
@@ -17,7 +17,7 @@ final class EtcdSource {
     /// distinguish it from an alarm about damaged data.
     private static let alarmMember: UInt64 = 0x6D6F_6F6E_7261_6674
 
-    init(_ client: ClusterClient) { self.client = client }
+    init(_ client: ClusterChannel) { self.client = client }
 
     /// The id of the cluster, and the current revision.
     struct Place {
@@ -26,35 +26,35 @@ final class EtcdSource {
     }
 
     /// Confirmed by a majority, so no write that was acknowledged before the call is missing.
-    func place() throws(RPCStatus) -> Place {
+    func place() async throws(CallError) -> Place {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])
         request.countOnly = true
-        let response: Etcdserverpb_RangeResponse = try call(.range, request)
+        let response: Etcdserverpb_RangeResponse = try await call(.range, request)
         return Place(cluster: response.header.clusterID, revision: response.header.revision)
     }
 
     /// Servers also serve this during an import.
-    func clusterID() throws(RPCStatus) -> UInt64 {
-        let response: Etcdserverpb_StatusResponse = try call(.status, Etcdserverpb_StatusRequest())
+    func clusterID() async throws(CallError) -> UInt64 {
+        let response: Etcdserverpb_StatusResponse = try await call(.status, Etcdserverpb_StatusRequest())
         return response.header.clusterID
     }
 
-    func keyCount() throws(RPCStatus) -> Int64 {
+    func keyCount() async throws(CallError) -> Int64 {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])
         request.rangeEnd = Data([0])
         request.countOnly = true
-        let response: Etcdserverpb_RangeResponse = try call(.range, request)
+        let response: Etcdserverpb_RangeResponse = try await call(.range, request)
         return response.count
     }
 
-    func isCompacted(_ revision: Int64) throws(RPCStatus) -> Bool {
+    func isCompacted(_ revision: Int64) async throws(CallError) -> Bool {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])
         request.revision = revision
-        do throws(RPCStatus) {
-            let _: Etcdserverpb_RangeResponse = try call(.range, request)
+        do throws(CallError) {
+            let _: Etcdserverpb_RangeResponse = try await call(.range, request)
             return false
         } catch {
             if error.message == ApplyError.compacted.message { return true }
@@ -62,37 +62,41 @@ final class EtcdSource {
         }
     }
 
-    func hash(at revision: Int64) throws(RPCStatus) -> Etcdserverpb_HashKVResponse {
+    func hash(at revision: Int64) async throws(CallError) -> Etcdserverpb_HashKVResponse {
         var request = Etcdserverpb_HashKVRequest()
         request.revision = revision
-        return try call(.hashKV, request)
+        return try await call(.hashKV, request)
     }
 
     // MARK: Users and roles
 
     /// Nil if etcd does not report it. Reads what was acknowledged before the call.
-    func accountsVersion() async throws(RPCStatus) -> SourceAccounts.Version? {
-        do throws(RPCStatus) {
-            let response: Etcdserverpb_AuthStatusResponse = try call(.authStatus, Etcdserverpb_AuthStatusRequest())
+    func accountsVersion() async throws(CallError) -> SourceAccounts.Version? {
+        do throws(CallError) {
+            let response: Etcdserverpb_AuthStatusResponse = try await call(
+                .authStatus, Etcdserverpb_AuthStatusRequest())
             return SourceAccounts.Version(revision: response.authRevision, isEnabled: response.enabled)
         } catch {
             if error.code != .unimplemented { throw error }
         }
         // etcd 3.4 has the revision only among its metrics. The member may be behind until it has served a read.
-        _ = try place()
-        guard let page = try? await client.page("/metrics"), page.status == 200 else { return nil }
+        _ = try await place()
+        let http = client.currentEndpoint.map { HTTPExchange($0, tls: client.configuration.tls) }
+        guard let page = try? await http?.send("GET", "/metrics", timeout: timeout), page.status == 200 else {
+            return nil
+        }
         let name = "\netcd_debugging_auth_revision "
         guard let text = String(validating: page.body, as: UTF8.self), let found = text.firstRange(of: name),
             let number = Double(text[found.upperBound...].prefix { $0 != "\n" }),
             let revision = UInt64(exactly: number)
         else { return nil }
-        return SourceAccounts.Version(revision: revision, isEnabled: try isAuthEnabled())
+        return SourceAccounts.Version(revision: revision, isEnabled: try await isAuthEnabled())
     }
 
     /// A login without a name never succeeds, and the error shows whether users could log in.
-    private func isAuthEnabled() throws(RPCStatus) -> Bool {
-        do throws(RPCStatus) {
-            let _: Etcdserverpb_AuthenticateResponse = try call(.authenticate, Etcdserverpb_AuthenticateRequest())
+    private func isAuthEnabled() async throws(CallError) -> Bool {
+        do throws(CallError) {
+            let _: Etcdserverpb_AuthenticateResponse = try await call(.authenticate, Etcdserverpb_AuthenticateRequest())
         } catch {
             if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
             return error.message != "etcdserver: authentication is not enabled"
@@ -103,22 +107,22 @@ final class EtcdSource {
     // MARK: Writes
 
     /// While this alarm is active, etcd rejects every write of every client.
-    func rejectWrites() throws(RPCStatus) { try setAlarm(.activate) }
+    func rejectWrites() async throws(CallError) { try await setAlarm(.activate) }
 
-    func acceptWrites() throws(RPCStatus) { try setAlarm(.deactivate) }
+    func acceptWrites() async throws(CallError) { try await setAlarm(.deactivate) }
 
     /// Whether the alarm of a cut-over is active.
-    func rejectsWrites() throws(RPCStatus) -> Bool {
-        let response: Etcdserverpb_AlarmResponse = try call(.alarm, Etcdserverpb_AlarmRequest())
+    func rejectsWrites() async throws(CallError) -> Bool {
+        let response: Etcdserverpb_AlarmResponse = try await call(.alarm, Etcdserverpb_AlarmRequest())
         return response.alarms.contains { $0.memberID == Self.alarmMember }
     }
 
-    private func setAlarm(_ action: Etcdserverpb_AlarmRequest.AlarmAction) throws(RPCStatus) {
+    private func setAlarm(_ action: Etcdserverpb_AlarmRequest.AlarmAction) async throws(CallError) {
         var request = Etcdserverpb_AlarmRequest()
         request.action = action
         request.memberID = Self.alarmMember
         request.alarm = .corrupt
-        let _: Etcdserverpb_AlarmResponse = try call(.alarm, request)
+        let _: Etcdserverpb_AlarmResponse = try await call(.alarm, request)
     }
 
     // MARK: Leases
@@ -129,8 +133,8 @@ final class EtcdSource {
     /// full TTL, as after a change of etcd's leader.
     func leases(
         known: [Int64: LeaseTime] = [:], deadline: ContinuousClock.Instant? = nil
-    ) throws(RPCStatus) -> [Int64: LeaseTime] {
-        let list: Etcdserverpb_LeaseLeasesResponse = try call(.leaseLeases, Etcdserverpb_LeaseLeasesRequest())
+    ) async throws -> [Int64: LeaseTime] {
+        let list: Etcdserverpb_LeaseLeasesResponse = try await call(.leaseLeases, Etcdserverpb_LeaseLeasesRequest())
         // New ones come first, then those that expire soon.
         var rest = list.leases.map(\.id).sorted { known[$0]?.left ?? 0 < known[$1]?.left ?? 0 }[...]
         var found: [Int64: LeaseTime] = [:]
@@ -141,16 +145,8 @@ final class EtcdSource {
             }
             let part = rest.prefix(Self.callsAtOnce)
             rest = rest.dropFirst(part.count)
-            let calls = try part.map { id throws(RPCStatus) in
-                var request = Etcdserverpb_LeaseTimeToLiveRequest()
-                request.id = id
-                return try client.begin(.leaseTimeToLive, ClusterClient.encode(request), timeout: timeout)
-            }
-            for call in calls {
-                let response: Etcdserverpb_LeaseTimeToLiveResponse = try ClusterClient.decode(try call.response())
-                if response.grantedTtl > 0 {
-                    found[response.id] = LeaseTime(granted: response.grantedTtl, left: response.ttl)
-                }
+            for response in try await times(of: part) where response.grantedTtl > 0 {
+                found[response.id] = LeaseTime(granted: response.grantedTtl, left: response.ttl)
             }
         }
         return found
@@ -158,8 +154,31 @@ final class EtcdSource {
 
     private func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message
-    ) throws(RPCStatus) -> Response {
-        try ClusterClient.decode(client.callNow(method, ClusterClient.encode(request), timeout: timeout))
+    ) async throws(CallError) -> Response {
+        try Response(
+            decoding: await client.call(method.adjusted(for: request), request.encoded(), .once(timeout)).response)
+    }
+
+    private func times(of leases: ArraySlice<Int64>) async throws -> [Etcdserverpb_LeaseTimeToLiveResponse] {
+        try await withThrowingTaskGroup { group in
+            for id in leases {
+                group.addTask { [client, timeout] in
+                    try await client.call(
+                        .leaseTimeToLive, Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }, timeout: timeout)
+                        as Etcdserverpb_LeaseTimeToLiveResponse
+                }
+            }
+            return try await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+}
+
+extension ClusterChannel.Options {
+    /// A migration repeats its calls itself, because it must first find out how far it has come.
+    static func once(_ timeout: Duration?) -> Self {
+        var options = Self(timeout: timeout)
+        options.retries = false
+        return options
     }
 }
 

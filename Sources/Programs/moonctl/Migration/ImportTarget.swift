@@ -1,9 +1,10 @@
+import Moonraft
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftRPC
 import MoonraftStateMachine
+import NIOCore
 
-/// The Moonraft cluster into which data is imported. All calls block.
+/// The Moonraft cluster into which data is imported.
 final class ImportTarget {
     /// How much of a step's lists is sent at once. The new cluster syncs its log for each step, and longer syncs would
     /// stall other processes that use the same disk. Servers accept messages of 1.5 MiB by default.
@@ -11,37 +12,37 @@ final class ImportTarget {
     /// The cluster reads all its records for a hash.
     private static let hashTimeout = Duration.seconds(600)
 
-    private let client: ClusterClient
+    private let client: ClusterChannel
     private let source: UInt64
     /// Steps of earlier runs no longer count once this one has begun.
     private let run = UInt64.random(in: 1...UInt64.max)
     /// How long a step may take.
     var timeout = Duration.seconds(30)
     /// The newest record that the cluster has.
-    private(set) var last = Revision(main: 0, sub: 0)
+    private(set) var last = MoonraftMVCC.Revision(main: 0, sub: 0)
     private(set) var keyCount: Int64 = 0
     /// The cluster whose data is being imported; 0 for none.
     private(set) var currentSource: UInt64 = 0
 
-    init(_ client: ClusterClient, source: UInt64) {
+    init(_ client: ClusterChannel, source: UInt64) {
         self.client = client
         self.source = source
     }
 
     /// Sends a step with its lists, which are encoded fields 3 to 5.
-    private func send(_ step: ImportStep, _ lists: [UInt8] = []) throws(RPCStatus) {
+    private func send(_ step: ImportStep, _ lists: [UInt8] = []) async throws(CallError) {
         var writer = ByteWriter(capacity: lists.count + 64)
         step.encode(into: &writer)
         writer.raw(lists)
-        let response = try client.callNow(.importData, writer.bytes, timeout: timeout)
+        let response = try await client.call(.importData, ByteBuffer(bytes: writer.bytes), .once(timeout)).response
         var numbers: [UInt32: UInt64] = [:]
-        response.withUnsafeBytes { bytes in
+        response.withUnsafeReadableBytes { bytes in
             var reader = ProtoReader(bytes)
             while let tag = try? reader.next() {
                 if tag.wireType == 0 { numbers[tag.field] = try? reader.uint64(tag) } else { try? reader.skip(tag) }
             }
         }
-        last = Revision(main: Int64(bitPattern: numbers[2] ?? 0), sub: Int64(bitPattern: numbers[3] ?? 0))
+        last = MoonraftMVCC.Revision(main: Int64(bitPattern: numbers[2] ?? 0), sub: Int64(bitPattern: numbers[3] ?? 0))
         currentSource = numbers[4] ?? 0
         keyCount = Int64(bitPattern: numbers[5] ?? 0)
     }
@@ -50,60 +51,60 @@ final class ImportTarget {
         ImportStep(action: action, source: source, run: run)
     }
 
-    func ask() throws(RPCStatus) { try send(step(.ask)) }
+    func ask() async throws(CallError) { try await send(step(.ask)) }
 
-    func begin() throws(RPCStatus) { try send(step(.begin)) }
+    func begin() async throws(CallError) { try await send(step(.begin)) }
 
-    func compact(to revision: Int64) throws(RPCStatus) {
+    func compact(to revision: Int64) async throws(CallError) {
         var step = step(.compact)
         step.revision = revision
-        try send(step)
+        try await send(step)
     }
 
     /// - Parameter revision: etcd's revision after these records; 0 for that of the last one.
-    func add(_ records: [UInt8], revision: Int64 = 0) throws(RPCStatus) {
+    func add(_ records: [UInt8], revision: Int64 = 0) async throws(CallError) {
         var step = step(.records)
         step.previous = last
         step.revision = revision
-        try send(step, records)
+        try await send(step, records)
     }
 
     /// Sends all users and roles, in place of those that were sent before. If authentication is on in etcd, the next step
     /// needs a user with role root.
-    func replace(_ accounts: SourceAccounts) throws(RPCStatus) {
-        try replace(.accounts, field: 5, accounts.records) { $0.enablesAuth = accounts.version.isEnabled }
+    func replace(_ accounts: SourceAccounts) async throws(CallError) {
+        try await replace(.accounts, field: 5, accounts.records) { $0.enablesAuth = accounts.version.isEnabled }
     }
 
     /// Sends all leases, in place of those that were sent before.
-    func replace(leases: [[UInt8]]) throws(RPCStatus) { try replace(.leases, field: 4, leases) }
+    func replace(leases: [[UInt8]]) async throws(CallError) { try await replace(.leases, field: 4, leases) }
 
     private func replace(
         _ action: ImportStep.Action, field: UInt32, _ items: [[UInt8]],
         last finish: (inout ImportStep) -> Void = { _ in }
-    ) throws(RPCStatus) {
+    ) async throws(CallError) {
         var step = step(action)
         step.isFirst = true
         var list = ByteWriter()
         for item in items {
             if list.count >= Self.batchBytes {
-                try send(step, list.bytes)
+                try await send(step, list.bytes)
                 step.isFirst = false
                 list = ByteWriter()
             }
             list.message(field, item)
         }
         finish(&step)
-        try send(step, list.bytes)
+        try await send(step, list.bytes)
     }
 
     /// Opens the cluster to its clients.
-    func finish() throws(RPCStatus) { try send(step(.finish)) }
+    func finish() async throws(CallError) { try await send(step(.finish)) }
 
     /// The hash of all keys, and the compaction that it depends on.
-    func hash(at revision: Int64) throws(RPCStatus) -> (hash: UInt32, compactRevision: Int64) {
+    func hash(at revision: Int64) async throws(CallError) -> (hash: UInt32, compactRevision: Int64) {
         let cluster = EtcdSource(client)
         cluster.timeout = Self.hashTimeout
-        let response = try cluster.hash(at: revision)
+        let response = try await cluster.hash(at: revision)
         return (response.hash, response.compactRevision)
     }
 }

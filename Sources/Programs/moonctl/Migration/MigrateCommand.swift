@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import MoonraftRPC
+import Moonraft
 import MoonraftStateMachine
 import MoonraftWire
 
@@ -52,8 +52,8 @@ struct MigrateCommand: ClientCommand {
                 if reason != reported { to.warn("Warning: \(reason); trying again") }
                 reported = reason
             }
-            from.client.moveOn()
-            to.client.moveOn()
+            from.channel.leaveMember()
+            to.channel.leaveMember()
             try? await Task.sleep(for: Self.pause)
         }
     }
@@ -78,7 +78,7 @@ struct MigrateCommand: ClientCommand {
 
     private func isTemporary(_ error: any Error) -> Bool {
         switch error {
-        case let error as RPCStatus: error.code == .unavailable || error.code == .deadlineExceeded
+        case let error as CallError: error.isTransient && error.origin != .tls
         case let error as SourceChanges.Ended: error.isTemporary
         default: false
         }
@@ -86,7 +86,7 @@ struct MigrateCommand: ClientCommand {
 
     private func text(_ error: any Error) -> String {
         switch error {
-        case let error as RPCStatus: error.clientText
+        case let error as CallError: error.clientText
         case let error as SourceChanges.Ended: error.reason
         case let error as Migration.Stop: error.reason
         default: "\(error)"
@@ -124,17 +124,14 @@ struct MigrateCommand: ClientCommand {
     }
 
     private func describe(_ to: Session) async throws(CommandError) -> String {
-        do throws(RPCStatus) {
-            _ = try await to.client.connection()
-            try await to.client.authenticate()
-            let target = ImportTarget(to.client, source: 0)
-            try target.ask()
+        do throws(CallError) {
+            let target = ImportTarget(to.channel, source: 0)
+            try await target.ask()
             if target.currentSource != 0 { return "has data up to revision \(target.last.main), and waits for more" }
-            let response: Etcdserverpb_RangeResponse = try await to.client.call(.range, everything)
+            let response: Etcdserverpb_RangeResponse = try await to.channel.call(.range, everything)
             return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
         } catch {
-            let reason = to.client.connectFailure ?? error.message
-            if reason.contains(ClusterClient.awaitsMigration) { return "empty, and waits for a migration" }
+            if error.message.contains(CallError.awaitsMigration) { return "empty, and waits for a migration" }
             throw CommandError(.error, error.clientText)
         }
     }

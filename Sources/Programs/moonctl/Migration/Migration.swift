@@ -1,9 +1,11 @@
+import AsyncAlgorithms
+import Moonraft
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftProgress
-import MoonraftRPC
 import MoonraftStateMachine
-import MoonraftStorage
 import NIOCore
+import NIOPosix
 
 /// Copies everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.
 ///
@@ -49,26 +51,22 @@ final class Migration {
     /// Returns after the cut-over.
     func run() async throws {
         defer { bar.erase() }
-        for session in [from, to] {
-            _ = try await session.client.connection()
-            try await session.client.authenticate()
-        }
-        let source = EtcdSource(from.client)
-        let place = try source.place()
+        let source = EtcdSource(from.channel)
+        let place = try await source.place()
         goal = place.revision
-        if try isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
-        let target = ImportTarget(to.client, source: place.cluster)
-        guard try begin(source, target) else { return }
+        if try await isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
+        let target = ImportTarget(to.channel, source: place.cluster)
+        guard try await begin(source, target) else { return }
         var changes: SourceChanges?
         if proven == nil {
             // Begins first, because etcd accepts fewer writes while it reads changes from its disk.
-            changes = try await SourceChanges(from, from: place.revision)
+            changes = SourceChanges(from, from: place.revision)
             proven = try await load(target)
         }
         guard var accounts = proven else { return }
         do {
             if changes.map({ $0.first > target.last.main }) ?? true {
-                changes = try await SourceChanges(from, from: target.last.main)
+                changes = SourceChanges(from, from: target.last.main)
             }
             guard let changes else { return }
             try await follow(changes, source, target, &accounts)
@@ -79,10 +77,10 @@ final class Migration {
     }
 
     /// Clusters with equal addresses and tokens have the same id, so the source must also not be an etcd.
-    private func isSame(_ source: UInt64) throws -> Bool {
-        guard try EtcdSource(to.client).clusterID() == source else { return false }
-        do throws(RPCStatus) {
-            try ImportTarget(from.client, source: source).ask()
+    private func isSame(_ source: UInt64) async throws -> Bool {
+        guard try await EtcdSource(to.channel).clusterID() == source else { return false }
+        do throws(CallError) {
+            try await ImportTarget(from.channel, source: source).ask()
         } catch {
             return error.code != .unimplemented
         }
@@ -92,24 +90,24 @@ final class Migration {
     /// Supersedes earlier runs.
     ///
     /// - Returns: false if the cut-over is over.
-    private func begin(_ source: EtcdSource, _ target: ImportTarget) throws -> Bool {
-        do throws(RPCStatus) {
-            try target.begin()
+    private func begin(_ source: EtcdSource, _ target: ImportTarget) async throws -> Bool {
+        do throws(CallError) {
+            try await target.begin()
         } catch {
             if error.message == ApplyError.importing.message {
                 throw Stop("data of another etcd cluster is already being imported")
             }
             guard error.message == ApplyError.importOver.message else { throw error }
             announce("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
-            if try !source.rejectsWrites() {
+            if try await !source.rejectsWrites() {
                 bar.erase()
                 to.warn("Warning: etcd accepts writes again, and they do not reach the new cluster")
             }
             return false
         }
         // From here on nothing that an earlier run has sent can open the new cluster.
-        if try source.rejectsWrites() {
-            try source.acceptWrites()
+        if try await source.rejectsWrites() {
+            try await source.acceptWrites()
             announce("an earlier run was interrupted in its cut-over; etcd accepts writes again")
         }
         return true
@@ -121,47 +119,61 @@ final class Migration {
         var pace = Pace(bytesPerSecond: bytesPerSecond)
         let snapshot = try await SourceSnapshot.fetch(from, pace)
         let summary = try snapshot.summary()
-        try send(summary.accounts, target)
+        try await send(summary.accounts, target)
         let begin = target.last
         if begin.main > 1, begin.main < summary.compactRevision {
             throw Stop(
                 "etcd has compacted its history since this migration was interrupted, so deletions could be missing. Start "
                     + "again with an empty cluster")
         }
-        var hash = try SnapshotHash(snapshot, summary)
-        var batch = RecordBatch()
-        var failure: RPCStatus?
-        var newest: Int64 = 1
-        do {
-            try snapshot.forEachRecord { revision, key, record throws(BackendFileError) in
-                newest = revision.main
-                hash.add(revision, key, record)
-                if Revision(main: revision.main, sub: revision.sub) <= begin { return }
-                batch.add(key, record)
-                guard batch.isFull else { return }
-                do throws(RPCStatus) { try send(&batch, target) } catch {
-                    failure = error
-                    throw BackendFileError("bucket key", "\(error)")
-                }
-                pace.rest(after: ImportTarget.batchBytes)
+        // The file is read by code that blocks, so a thread of its own prepares the next batch.
+        let batches = AsyncChannel<RecordBatch>()
+        async let reading = NIOThreadPool.singleton.runIfActive {
+            defer { batches.finish() }
+            return try Self.read(snapshot, summary, after: begin) { batch in
+                try? MultiThreadedEventLoopGroup.singleton.any().makeFutureWithTask { await batches.send(batch) }.wait()
             }
-        } catch {
-            throw failure ?? error
         }
+        defer { batches.finish() }
+        for await var batch in batches {
+            try await send(&batch, target)
+            await pace.rest(after: ImportTarget.batchBytes)
+        }
+        var (batch, newest, hash) = try await reading
         // The newest records may have been compacted.
         newest = max(newest, summary.compactRevision)
-        try send(&batch, target, revision: newest)
-        if summary.compactRevision > 0 { try target.compact(to: summary.compactRevision) }
-        try prove(hash.result, summary, newest, target)
+        try await send(&batch, target, revision: newest)
+        if summary.compactRevision > 0 { try await target.compact(to: summary.compactRevision) }
+        try await prove(hash, summary, newest, target)
         return summary.accounts
     }
 
+    /// Passes on each full batch of the records after `begin`.
+    ///
+    /// - Returns: the other records, the newest revision, and the hash of the whole snapshot.
+    private static func read(
+        _ snapshot: SourceSnapshot, _ summary: SourceSnapshot.Summary, after begin: MoonraftMVCC.Revision,
+        full: (RecordBatch) -> Void
+    ) throws(BackendFileError) -> (rest: RecordBatch, newest: Int64, hash: UInt32?) {
+        var (batch, newest, hash) = (RecordBatch(), Int64(1), try SnapshotHash(snapshot, summary))
+        try snapshot.forEachRecord { revision, key, record in
+            newest = revision.main
+            hash.add(revision, key, record)
+            if MoonraftMVCC.Revision(main: revision.main, sub: revision.sub) <= begin { return }
+            batch.add(key, record)
+            guard batch.isFull else { return }
+            full(batch)
+            batch = RecordBatch()
+        }
+        return (batch, newest, hash.result)
+    }
+
     /// Users and roles come first, so no client without permission can reach the data.
-    private func send(_ accounts: SourceAccounts, _ target: ImportTarget) throws {
-        try target.replace(accounts)
+    private func send(_ accounts: SourceAccounts, _ target: ImportTarget) async throws {
+        try await target.replace(accounts)
         guard accounts.version.isEnabled else { return }
-        do throws(RPCStatus) {
-            try target.ask()
+        do throws(CallError) {
+            try await target.ask()
         } catch {
             if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
             throw Stop(
@@ -172,10 +184,10 @@ final class Migration {
 
     private func send(
         _ batch: inout RecordBatch, _ target: ImportTarget, revision: Int64 = 0
-    ) throws(RPCStatus) {
+    ) async throws(CallError) {
         let steps = batch.steps
         for (index, records) in steps.enumerated() {
-            try target.add(records, revision: index == steps.count - 1 ? revision : 0)
+            try await target.add(records, revision: index == steps.count - 1 ? revision : 0)
         }
         recordCount += batch.count
         batch.removeAll()
@@ -185,11 +197,11 @@ final class Migration {
     /// Compares all records with the snapshot.
     private func prove(
         _ expected: UInt32?, _ summary: SourceSnapshot.Summary, _ revision: Int64, _ target: ImportTarget
-    ) throws {
+    ) async throws {
         guard let expected else { return }
-        let found = try target.hash(at: revision)
+        let found = try await target.hash(at: revision)
         guard max(found.compactRevision, 0) == max(summary.compactRevision, 0) else {
-            throw RPCStatus(.unavailable, "this member of etcd is behind what has arrived already")
+            throw CallError(.unavailable, "this member of etcd is behind what has arrived already")
         }
         guard found.hash == expected else {
             throw Stop(
@@ -208,42 +220,42 @@ final class Migration {
         var leases: [Int64: LeaseTime]?
         var compactions = SourceCompactions(at: .now)
         while true {
-            try forward(changes, target, timeout: .milliseconds(50))
+            try await forward(changes, target, timeout: .milliseconds(50))
             if ContinuousClock.now < nextLook { continue }
             nextLook = .now + .seconds(1)
             // Also detects whether another run has superseded this one.
-            try target.add([])
-            let revision = try source.place().revision
+            try await target.add([])
+            let revision = try await source.place().revision
             report(target, of: revision)
             guard target.last.main >= revision - revision / 1000 - 100 else { continue }
             let version = try await source.accountsVersion()
             if let version, version != accounts.version {
                 accounts = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: bytesPerSecond)).summary().accounts
-                try send(accounts, target)
+                try await send(accounts, target)
                 proven = accounts
                 continue
             }
             reportLevel()
-            let compacted = try compactions.newest(revision, at: .now, isCompacted: source.isCompacted)
-            if let compacted { try target.compact(to: compacted) }
+            let compacted = try await compactions.newest(revision, at: .now, isCompacted: source.isCompacted)
+            if let compacted { try await target.compact(to: compacted) }
             guard isCutOverWanted else { continue }
             guard let leases else {
                 // This can take seconds if there are many. Changes that arrive meanwhile come first.
-                leases = try source.leases()
+                leases = try await source.leases()
                 continue
             }
             let cutOver = CutOver(from: from, to: to, source, target) { [self] in
-                try forward(changes, target, timeout: .milliseconds(1))
+                try await forward(changes, target, timeout: .milliseconds(1))
             }
             return try await cutOver.run(accounts, leases)
         }
     }
 
     /// Sends the changes that have arrived.
-    private func forward(_ changes: SourceChanges, _ target: ImportTarget, timeout: TimeAmount) throws {
+    private func forward(_ changes: SourceChanges, _ target: ImportTarget, timeout: Duration) async throws {
         var batch = RecordBatch()
-        try changes.collect(into: &batch, timeout: timeout)
-        if batch.count > 0 { try send(&batch, target) }
+        try await changes.collect(into: &batch, timeout: timeout)
+        if batch.count > 0 { try await send(&batch, target) }
     }
 
     // MARK: Reports

@@ -1,5 +1,3 @@
-import Glibc
-
 /// Limits the rate of the migration, so that etcd and its disk have time for its clients. The new cluster may well be
 /// on the same machines.
 struct Pace {
@@ -9,11 +7,11 @@ struct Pace {
 
     init(bytesPerSecond: Int64?) { self.bytesPerSecond = bytesPerSecond }
 
-    /// Call it after each unit of work. Blocks until the next one may begin.
-    mutating func rest(after bytes: Int) {
+    /// Call it after each unit of work. Waits until the next one may begin.
+    mutating func rest(after bytes: Int) async {
         guard let bytesPerSecond else { return }
         due += .nanoseconds(Int64(bytes) * 1_000_000_000 / bytesPerSecond)
         let now = ContinuousClock.now
-        if due > now { usleep(UInt32(clamping: (due - now).nanoseconds / 1000)) } else { due = now }
+        if due > now { try? await Task.sleep(until: due) } else { due = now }
     }
 }

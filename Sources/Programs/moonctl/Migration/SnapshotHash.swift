@@ -1,6 +1,6 @@
 import CMoonraftSupport
+import MoonraftDisk
 import MoonraftKVCodec
-import MoonraftStorage
 
 /// The HashKV of a cluster that has exactly the records of a snapshot.
 ///

@@ -1,8 +1,7 @@
 import FoundationEssentials
+import Moonraft
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftRPC
-import MoonraftStorage
 import MoonraftWire
 import NIOCore
 
@@ -22,20 +21,22 @@ final class SourceChanges {
     /// it more.
     private static let bufferBytes = 64 << 20
 
-    private let client: ClusterClient
-    private let stream: BlockingStream
+    private let responses = MessageQueue()
+    private let stream: Task<Void, Never>
     /// The first revision that is certain to be complete.
     let first: Int64
     /// The newest change so far.
-    private(set) var last: Revision
+    private(set) var last: MoonraftMVCC.Revision
 
     /// - Parameter revision: the first one. All its changes are repeated, to count them.
-    init(_ session: Session, from revision: Int64) async throws(RPCStatus) {
+    init(_ session: Session, from revision: Int64) {
         first = revision
-        last = Revision(main: revision - 1, sub: 0)
-        let client = ClusterClient(like: session.client, streamBytes: Self.bufferBytes)
-        self.client = client
-        stream = try await client.stream(.watch, deadline: .now + .seconds(10))
+        last = MoonraftMVCC.Revision(main: revision - 1, sub: 0)
+        var configuration = session.channel.configuration
+        configuration.streamWindowBytes = Self.bufferBytes
+        // The member that has just responded comes first.
+        configuration.endpoints.insert(contentsOf: session.channel.currentEndpoint.map { [$0] } ?? [], at: 0)
+        let channel = ClusterChannel(configuration, logger: session.channel.logger)
         var create = Etcdserverpb_WatchCreateRequest()
         create.key = Data([0])
         create.rangeEnd = Data([0])
@@ -43,21 +44,23 @@ final class SourceChanges {
         create.fragment = true
         var request = Etcdserverpb_WatchRequest()
         request.createRequest = create
-        stream.send(try ClusterClient.encode(request))
+        stream = Task { [responses, request] in
+            do {
+                try await channel.stream(.watch, request, .once(nil), receive: responses.add)
+                responses.finish(throwing: CallError(.unavailable, "etcd closed the watch"))
+            } catch {
+                responses.finish(throwing: error)
+            }
+        }
     }
 
     deinit { stream.cancel() }
 
     /// Adds what has arrived to the batch, until it is full or nothing arrives for `timeout`.
-    func collect(into batch: inout RecordBatch, timeout: TimeAmount) throws {
+    func collect(into batch: inout RecordBatch, timeout: Duration) async throws {
         var patience = timeout
-        while !batch.isFull {
-            switch stream.receive(timeout: patience) {
-            case .timedOut: return
-            case .closed(let status, _):
-                throw status.code == .ok ? RPCStatus(.unavailable, "etcd closed the watch") : status
-            case .message(let bytes): try bytes.withUnsafeBytes { try take($0, &batch) }
-            }
+        while !batch.isFull, let response = try await responses.next(timeout: patience) {
+            try response.withUnsafeReadableBytes { try take($0, &batch) }
             patience = .milliseconds(1)
         }
     }
@@ -101,7 +104,7 @@ final class SourceChanges {
                 reason: "etcd has left out what came between revisions \(last.main) and \(view.modRevision)",
                 isTemporary: true)
         }
-        last = Revision(main: view.modRevision, sub: view.modRevision == last.main ? last.sub + 1 : 0)
+        last = MoonraftMVCC.Revision(main: view.modRevision, sub: view.modRevision == last.main ? last.sub + 1 : 0)
         RevisionKey(main: last.main, sub: last.sub, isTombstone: isDelete).withBytes { key in
             guard isDelete else { return batch.add(key, record) }
             // etcd stores only the key of a deleted pair.

@@ -17,12 +17,12 @@ struct SourceCompactions {
     ///   - isCompacted: queries etcd about a revision.
     /// - Returns: the newest revision up to which the copy can be compacted as well; nil for none.
     mutating func newest(
-        _ current: Int64, at now: ContinuousClock.Instant, isCompacted: (Int64) throws -> Bool
-    ) rethrows -> Int64? {
+        _ current: Int64, at now: ContinuousClock.Instant, isCompacted: (Int64) async throws -> Bool
+    ) async rethrows -> Int64? {
         guard now >= next else { return nil }
         next = now + Self.interval
         var newest: Int64?
-        while let mark = marks.first, try isCompacted(mark) { newest = marks.removeFirst() }
+        while let mark = marks.first, try await isCompacted(mark) { newest = marks.removeFirst() }
         if marks.last ?? 0 < current { marks.append(current) }
         if marks.count > Self.maximumMarks { marks.removeFirst() }
         return newest

@@ -1,15 +1,16 @@
 import CMoonraftSupport
 import Glibc
+import Moonraft
 import MoonraftBolt
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftProgress
-import MoonraftRPC
-import MoonraftStorage
 import MoonraftWire
+import NIOCore
 
 /// A snapshot of etcd in a file without a name, which is gone when this process ends.
-final class SourceSnapshot: ByteSource {
+final class SourceSnapshot: ByteSource, Sendable {
     let byteCount: UInt64
     private let descriptor: Int32
 
@@ -21,40 +22,29 @@ final class SourceSnapshot: ByteSource {
     deinit { close(descriptor) }
 
     /// - Throws: `unavailable` if the connection ends, `dataLoss` if the bytes are not those that etcd sent.
-    static func fetch(_ session: Session, _ pace: Pace) async throws(RPCStatus) -> SourceSnapshot {
+    static func fetch(_ session: Session, _ pace: Pace) async throws -> SourceSnapshot {
         let descriptor = try temporaryFile()
         var received = ReceivedBytes(descriptor, pace)
         let bar = ProgressBar("Reading from etcd")
         defer { bar.erase() }
-        do throws(RPCStatus) {
-            let stream = try await session.client.stream(.snapshot, deadline: .now + .seconds(10))
-            stream.send(try ClusterClient.encode(Etcdserverpb_SnapshotRequest()))
-            stream.closeSend()
-            while true {
-                switch stream.receive(timeout: .seconds(60)) {
-                case .message(let bytes):
-                    try received.take(response: bytes)
-                    bar.move(to: received.byteCount)
-                case .closed(let status, _):
-                    guard status.code == .ok else { throw status }
-                    return SourceSnapshot(descriptor, try received.finish())
-                case .timedOut:
-                    stream.cancel()
-                    throw RPCStatus(.unavailable, "the snapshot stopped")
-                }
+        do {
+            try await session.channel.stream(.snapshot, Etcdserverpb_SnapshotRequest(), .once(nil)) {
+                try await received.take(response: $0)
+                bar.move(to: received.byteCount)
             }
+            return SourceSnapshot(descriptor, try received.finish())
         } catch {
             close(descriptor)
             throw error
         }
     }
 
-    private static func temporaryFile() throws(RPCStatus) -> Int32 {
+    private static func temporaryFile() throws(CallError) -> Int32 {
         let path = "\(environment("TMPDIR") ?? "/var/tmp")/moonctl-XXXXXX"
         var bytes = path.utf8CString.map { $0 }
         let descriptor = mkstemp(&bytes)
         guard descriptor >= 0 else {
-            throw RPCStatus(.internal, "cannot create \(path): \(String(cString: strerror(errno)))")
+            throw CallError(.internal, "cannot create \(path): \(String(cString: strerror(errno)))")
         }
         unlink(bytes)
         return descriptor
@@ -130,34 +120,24 @@ private struct ReceivedBytes {
         self.pace = pace
     }
 
-    /// SnapshotResponse {3 blob}.
-    mutating func take(response: [UInt8]) throws(RPCStatus) {
-        do throws(DecodeError) {
-            try response.withRawBytes { bytes throws(DecodeError) in
-                var reader = ProtoReader(bytes)
-                while let tag = try reader.next() {
-                    if tag.field == 3 { buffer += try reader.slice(tag) } else { try reader.skip(tag) }
-                }
-            }
-        } catch {
-            throw RPCStatus(.internal, "the snapshot cannot be decoded: \(error.message)")
-        }
+    mutating func take(response: ByteBuffer) async throws(CallError) {
+        try Etcdserverpb_SnapshotResponse(decoding: response).blob.withUnsafeBytes { buffer += $0 }
         guard buffer.count >= Self.bufferBytes else { return }
         let count = buffer.count
         try write()
-        pace.rest(after: count)
+        await pace.rest(after: count)
     }
 
     /// - Returns: the number of bytes in the file.
-    mutating func finish() throws(RPCStatus) -> UInt64 {
+    mutating func finish() throws(CallError) -> UInt64 {
         try write()
         guard buffer == hash.digest.bytes else {
-            throw RPCStatus(.dataLoss, "the snapshot is damaged: its SHA-256 is not the one that etcd sent")
+            throw CallError(.dataLoss, "the snapshot is damaged: its SHA-256 is not the one that etcd sent")
         }
         return byteCount
     }
 
-    private mutating func write() throws(RPCStatus) {
+    private mutating func write() throws(CallError) {
         var rest = buffer.dropLast(Self.digestBytes)
         let (start, count) = (byteCount, rest.count)
         rest.withUnsafeBytes { hash.update($0) }
@@ -166,7 +146,7 @@ private struct ReceivedBytes {
             let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
             if count <= 0 {
                 if count < 0 && errno == EINTR { continue }
-                throw RPCStatus(.internal, "cannot store the snapshot: \(String(cString: strerror(errno)))")
+                throw CallError(.internal, "cannot store the snapshot: \(String(cString: strerror(errno)))")
             }
             rest = rest.dropFirst(count)
         }

@@ -1,3 +1,4 @@
+import Moonraft
 import MoonraftProgress
 import MoonraftWire
 

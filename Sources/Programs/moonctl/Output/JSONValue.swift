@@ -2,7 +2,7 @@ import FoundationEssentials
 
 /// The response of a command as a value. `text` is etcdctl's JSON; ``ReadableValue`` is made for people and scripts.
 /// Members keep their order.
-indirect enum JSONValue {
+enum JSONValue {
     case null
     case bool(Bool)
     case integer(Int64)
@@ -15,43 +15,77 @@ indirect enum JSONValue {
     case lease(Int64)
     /// A value of an enumeration. etcdctl's JSON has the number.
     case choice(Int, String)
-    case array([JSONValue])
+    /// It may be lazy, so that a long list is never in memory twice.
+    case list(AnySequence<JSONValue>)
     case object(JSONObject)
+
+    static func array(_ values: [JSONValue]) -> JSONValue { .list(AnySequence(values)) }
 
     /// With the escapes of Go's encoding/json.
     var text: String {
+        var output = Output()
+        write(to: &output)
+        return String(decoding: output.bytes, as: UTF8.self)
+    }
+
+    /// Appends ``text`` without building it, because a list of keys has many small values.
+    func write(to output: inout Output) {
         switch self {
-        case .null: "null"
-        case .bool(let value): "\(value)"
-        case .integer(let value), .lease(let value): "\(value)"
-        case .unsigned(let value), .id(let value): "\(value)"
-        case .decimal(let value): Self.digits(value)
-        case .choice(let number, _): "\(number)"
-        case .string(let value): Self.quoted(value)
-        case .bytes(let value): "\"\(value.base64EncodedString())\""
-        case .array(let values): "[\(values.map(\.text).joined(separator: ","))]"
-        case .object(let object): object.text
+        case .null: output.text("null")
+        case .bool(let value): output.text(value.description)
+        case .integer(let value), .lease(let value): output.text(value.description)
+        case .unsigned(let value), .id(let value): output.text(value.description)
+        case .decimal(let value): output.text(Self.digits(value))
+        case .choice(let number, _): output.text(number.description)
+        case .string(let value): Self.write(value, to: &output)
+        case .bytes(let value):
+            output.byte("\"")
+            value.base64EncodedData().withUnsafeBytes { output.raw($0) }
+            output.byte("\"")
+        case .list(let values):
+            output.byte("[")
+            for (index, value) in values.enumerated() {
+                if index > 0 { output.byte(",") }
+                value.write(to: &output)
+                output.flushIfFull()
+            }
+            output.byte("]")
+        case .object(let object):
+            output.byte("{")
+            var isFirst = true
+            for member in object.members where !member.isDefault {
+                if !isFirst { output.byte(",") }
+                isFirst = false
+                Self.write(member.name, to: &output)
+                output.byte(":")
+                member.value.write(to: &output)
+            }
+            output.byte("}")
         }
     }
 
     /// JSON has no infinity.
     static func digits(_ value: Double) -> String { value.isFinite ? "\(value)" : "null" }
 
-    fileprivate static func quoted(_ string: String) -> String {
-        var text = "\""
+    private static func write(_ string: String, to output: inout Output) {
+        output.byte("\"")
+        defer { output.byte("\"") }
+        // The names of members need no escapes.
+        if string.utf8.allSatisfy({ (UInt8(ascii: "_")...UInt8(ascii: "z")).contains($0) }) {
+            return output.text(string)
+        }
         for scalar in string.unicodeScalars {
             switch scalar {
-            case "\"": text += "\\\""
-            case "\\": text += "\\\\"
-            case "\n": text += "\\n"
-            case "\r": text += "\\r"
-            case "\t": text += "\\t"
+            case "\"": output.text("\\\"")
+            case "\\": output.text("\\\\")
+            case "\n": output.text("\\n")
+            case "\r": output.text("\\r")
+            case "\t": output.text("\\t")
             case "<", ">", "&", "\u{2028}", "\u{2029}", "\0"..<" ":
-                text += "\\u" + GoText.padded(String(scalar.value, radix: 16), 4)
-            default: text.unicodeScalars.append(scalar)
+                output.text("\\u" + GoText.padded(String(scalar.value, radix: 16), 4))
+            default: if scalar.isASCII { output.byte(scalar) } else { output.raw(scalar.utf8) }
             }
         }
-        return text + "\""
     }
 }
 
@@ -66,12 +100,8 @@ struct JSONObject {
 
     private(set) var members: [Member] = []
 
-    fileprivate var text: String {
-        let shown = members.filter { !$0.isDefault }.map { "\(JSONValue.quoted($0.name)):\($0.value.text)" }
-        return "{\(shown.joined(separator: ","))}"
-    }
-
     mutating func set(_ name: String, _ value: JSONValue, isDefault: Bool = false) {
+        if members.isEmpty { members.reserveCapacity(8) }
         members.append(Member(name: name, value: value, isDefault: isDefault))
     }
 

@@ -5,7 +5,10 @@ import MoonraftWire
 
 extension Etcdserverpb_RangeResponse: Report {
     func simple(_ output: inout Output, _ style: OutputStyle) {
-        for kv in kvs { kv.simple(&output, style) }
+        for kv in kvs {
+            kv.simple(&output, style)
+            output.flushIfFull()
+        }
     }
 
     func fields(_ output: inout Output) {
@@ -17,7 +20,7 @@ extension Etcdserverpb_RangeResponse: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject(header: hasHeader ? header : nil)
-        object.unlessEmpty("kvs", kvs.map(\.json))
+        object.set("kvs", .list(AnySequence(kvs.lazy.map(\.json))), isDefault: kvs.isEmpty)
         object.ifTrue("more", more)
         object.unlessZero("count", count)
         return .object(object)

@@ -2,6 +2,10 @@ import Glibc
 
 /// Text for standard output and standard error. `flush` writes it.
 struct Output {
+    private static let bufferBytes = 256 << 10
+
+    /// Whether ``flushIfFull()`` may write. Otherwise the caller wants the bytes.
+    var isStreamed = false
     private(set) var bytes: [UInt8] = []
     private(set) var errorBytes: [UInt8] = []
 
@@ -17,12 +21,18 @@ struct Output {
         bytes.append(0x0A)
     }
 
+    /// Appends one ASCII character.
+    mutating func byte(_ character: Unicode.Scalar) { bytes.append(UInt8(ascii: character)) }
+
     mutating func raw(_ raw: some Sequence<UInt8>) { bytes.append(contentsOf: raw) }
 
     /// Writes a whole line to standard error.
     mutating func error(_ text: String) { errorText(Palette.errors.message(text) + "\n") }
 
     mutating func errorText(_ text: String) { errorBytes.append(contentsOf: text.utf8) }
+
+    /// Keeps a long output from being in memory as a whole.
+    mutating func flushIfFull() { if isStreamed, bytes.count >= Self.bufferBytes { flush() } }
 
     /// Writes all text. Ends the process with code 6 when standard output cannot be written.
     mutating func flush() {
@@ -33,7 +43,7 @@ struct Output {
         if !isWritten { exitProcess(.inputOutput) }
     }
 
-    private static func write(_ bytes: [UInt8], _ descriptor: Int32) -> Bool {
+    static func write(_ bytes: [UInt8], _ descriptor: Int32) -> Bool {
         bytes.withUnsafeBytes { buffer in
             var rest = buffer[...]
             while !rest.isEmpty {

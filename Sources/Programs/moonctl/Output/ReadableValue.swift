@@ -34,7 +34,7 @@ indirect enum ReadableValue: Equatable {
             self =
                 String(validating: bytes, as: UTF8.self).map { .text($0) }
                 ?? .map([Member(name: Self.binary, value: .text(bytes.base64EncodedString()))])
-        case .array(let values): self = .list(values.map(ReadableValue.init))
+        case .list(let values): self = .list(values.map(ReadableValue.init))
         case .object(let object):
             self = .map(object.members.map { Member(name: $0.name, value: ReadableValue($0.value)) })
         }

@@ -61,7 +61,9 @@ extension Report {
         switch format {
         case .simple: simple(&output, style)
         case .fields: fields(&output)
-        case .json: output.line(json(style).text)
+        case .json:
+            json(style).write(to: &output)
+            output.line("")
         case .table: output.text(table().text)
         case .readableJSON:
             // A program that reads several responses wants each on a line of its own.

@@ -1,4 +1,4 @@
-import MoonraftRPC
+import Moonraft
 import MoonraftWire
 import Synchronization
 
@@ -31,49 +31,49 @@ final class ClusterProbe: Sendable {
     /// Starts polling an endpoint. Does nothing if it is already being polled.
     func follow(_ endpoint: Endpoint) {
         let isNew = histories.withLock { histories in
-            guard histories[endpoint.text] == nil, histories.count < Self.maximumEndpoints else { return false }
-            histories[endpoint.text] = MemberHistory()
+            guard histories[endpoint.description] == nil, histories.count < Self.maximumEndpoints else { return false }
+            histories[endpoint.description] = MemberHistory()
             return true
         }
         if isNew { Task { await run(endpoint) } }
     }
 
     private func run(_ endpoint: Endpoint) async {
-        let client = ClusterClient([endpoint], options)
-        client.waitsForServer = false
+        let client = options.channel(to: [endpoint])
+        let http = HTTPExchange(endpoint, tls: options.tls)
         while !Task.isCancelled {
             let start = ContinuousClock.now
-            let result = await sample(endpoint, client)
-            histories.withLock { $0[endpoint.text, default: MemberHistory()].add(result) }
+            let result = await sample(client, http)
+            histories.withLock { $0[endpoint.description, default: MemberHistory()].add(result) }
             if case .success(let sample) = result { followOthers(sample) }
             try? await Task.sleep(until: start + interval, clock: .continuous)
         }
     }
 
-    private func sample(_ endpoint: Endpoint, _ client: ClusterClient) async -> Result<MemberSample, ProbeFailure> {
+    private func sample(_ client: ClusterChannel, _ http: HTTPExchange) async -> Result<MemberSample, ProbeFailure> {
         // A member that hangs is detected soon, and polled again soon after it is back.
         let timeout = min(options.commandTimeout, max(interval, .seconds(1)))
         let status: Etcdserverpb_StatusResponse
         let members: Etcdserverpb_MemberListResponse
-        do throws(RPCStatus) {
-            try await client.authenticate()
+        do throws(CallError) {
+            try await client.token(timeout: options.dialTimeout)
             status = try await client.call(.status, Etcdserverpb_StatusRequest(), timeout: timeout)
             // Not linearizable: it must work without a leader.
             members = try await client.call(.memberList, Etcdserverpb_MemberListRequest(), timeout: timeout)
         } catch {
             // A login needs a majority and the right password. The metrics need neither.
-            let page = await readMetrics(of: endpoint, timeout: timeout)
+            let page = await readMetrics(http, timeout: timeout)
             if let leaders = page?.sum("etcd_server_has_leader") {
                 return .failure(ProbeFailure(reason: error.clientText, knowsLeader: leaders > 0))
             }
-            return .failure(ProbeFailure(reason: client.connectFailure ?? error.clientText))
+            return .failure(ProbeFailure(reason: error.clientText))
         }
-        let metrics = await readMetrics(of: endpoint, timeout: timeout)
+        let metrics = await readMetrics(http, timeout: timeout)
         return .success(MemberSample(at: .now, status: status, members: members.members, metrics: metrics))
     }
 
-    private func readMetrics(of endpoint: Endpoint, timeout: Duration) async -> MetricsPage? {
-        let page = try? await HTTPExchange.send("GET", "/metrics", to: endpoint, options.security, timeout: timeout)
+    private func readMetrics(_ http: HTTPExchange, timeout: Duration) async -> MetricsPage? {
+        let page = try? await http.send("GET", "/metrics", timeout: timeout)
         return page.flatMap { $0.status == 200 ? MetricsPage($0.body, names: MemberSample.series) : nil }
     }
 

@@ -27,7 +27,7 @@ struct TopCommand: ClientCommand {
         let interval = max(Self.shortestInterval, interval)
         // Prompts for a password, if one is needed, before all members are polled at once.
         let probe = ClusterProbe(session.options, interval: interval)
-        for endpoint in session.client.endpoints { probe.follow(endpoint) }
+        for endpoint in session.endpoints { probe.follow(endpoint) }
         let isLive = !once && session.options.format == .simple && Screen.isPossible
         if isLive { return await Self.watch(probe, session, interval) }
 

@@ -7,8 +7,8 @@ import CMoonraftSupport
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
-import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftText
 import MoonraftWire
 
 /// The Cluster service of one event loop.

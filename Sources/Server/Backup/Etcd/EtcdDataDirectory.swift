@@ -3,8 +3,8 @@
 
 import Glibc
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftStateMachine
-import MoonraftStorage
 
 /// A data directory that etcd or etcdutl created. Nothing here changes it.
 package struct EtcdDataDirectory {

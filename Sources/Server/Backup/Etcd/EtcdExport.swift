@@ -2,6 +2,8 @@
 // users and roles.
 
 import MoonraftBolt
+import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

@@ -2,6 +2,8 @@
 
 import CMoonraftSupport
 import MoonraftBolt
+import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

@@ -1,4 +1,5 @@
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftStorage
 
 /// Fills a new backend with the contents of an etcd database.

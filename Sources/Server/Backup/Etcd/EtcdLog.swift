@@ -13,6 +13,7 @@
 
 import CMoonraftSupport
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftStorage
 

@@ -6,7 +6,6 @@
 
 import MoonraftRaftCore
 import MoonraftStateMachine
-import MoonraftStorage
 
 extension NewMember {
     private static let restart = """

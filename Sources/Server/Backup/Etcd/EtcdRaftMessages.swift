@@ -1,6 +1,6 @@
 import FoundationEssentials
+import MoonraftDisk
 import MoonraftKVCodec
-import MoonraftStorage
 
 /// raftpb.ConfChange {2 type, 3 node_id, 4 context}.
 struct EtcdConfChange {

@@ -1,4 +1,5 @@
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText

@@ -10,8 +10,8 @@
 import FoundationEssentials
 import Glibc
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftNode
-import MoonraftStorage
 
 /// Runs before a member opens its data directory.
 package struct InPlaceImport {

@@ -2,6 +2,7 @@
 
 import Glibc
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica

@@ -3,6 +3,7 @@
 
 import Glibc
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftNode
 import MoonraftStateMachine
 import MoonraftStorage

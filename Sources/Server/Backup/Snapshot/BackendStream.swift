@@ -3,6 +3,7 @@
 // and its transaction at once, wherever the consumer is stuck.
 
 import Glibc
+import MoonraftDisk
 import MoonraftNode
 import MoonraftStorage
 import Synchronization

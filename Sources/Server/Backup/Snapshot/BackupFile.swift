@@ -11,6 +11,7 @@ import CMoonraftSupport
 import Glibc
 import MoonraftBolt
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

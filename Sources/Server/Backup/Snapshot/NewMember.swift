@@ -1,3 +1,4 @@
+import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage

@@ -1,5 +1,6 @@
 // Checks the key-value pairs of a backup, one by one and against each other.
 
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRaftCore

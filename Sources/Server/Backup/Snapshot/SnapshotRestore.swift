@@ -13,6 +13,7 @@
 import CMoonraftSupport
 import Glibc
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica

@@ -1,5 +1,6 @@
 // Backs up a stopped node's data directory, in the same form as the Snapshot stream.
 
+import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica

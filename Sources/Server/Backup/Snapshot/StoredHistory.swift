@@ -1,6 +1,7 @@
 // Reads the keys of a stopped node or of a backup, and every change since the last compaction.
 
 import Glibc
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

@@ -6,7 +6,6 @@
 
 import MoonraftReplica
 import MoonraftStateMachine
-import MoonraftStorage
 
 /// One line: level, message and fields.
 package struct LogEventLine: Sendable {

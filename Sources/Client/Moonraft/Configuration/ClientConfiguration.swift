@@ -1,0 +1,53 @@
+/// Where a client connects, as whom, and how long it waits.
+public struct ClientConfiguration: Sendable {
+    /// The members. The client uses one at a time: it begins with a random one and goes on to the next after a failure.
+    public var endpoints: [Endpoint]
+    /// Nil for no login.
+    public var credentials: Credentials?
+    /// Nil means plain text, except for `https` endpoints, which then trust the system's authorities.
+    public var tls: TLSOptions?
+
+    /// How long one request may take, with all connections, logins and retries that it needs.
+    public var requestTimeout = Duration.seconds(15)
+    /// How long one endpoint has to accept a connection, finish the TLS handshake and begin to speak HTTP/2.
+    public var connectTimeout = Duration.seconds(2)
+    /// If calls are open and nothing has arrived for this long, the client sends a health check. That is an ordinary
+    /// call and no HTTP/2 ping, so a server's limit on pings does not apply, and a proxy cannot respond in its place.
+    public var keepaliveTime = Duration.seconds(5)
+    /// If nothing arrives for this long after the health check, the client closes the connection.
+    public var keepaliveTimeout = Duration.seconds(3)
+    /// Whether a request goes on trying until its timeout while no member accepts a connection. A problem with a
+    /// certificate is always reported at once.
+    public var waitsForConnection = true
+
+    /// A command line client uses the endpoints in the order of its flag.
+    package var shufflesEndpoints = true
+    package var userAgent = "moonraft-swift"
+    /// How much of one call's responses may arrive before they are read, in bytes.
+    package var streamWindowBytes = 4 << 20
+
+    /// A configuration with the default times.
+    public init(endpoints: [Endpoint], credentials: Credentials? = nil, tls: TLSOptions? = nil) {
+        self.endpoints = endpoints
+        self.credentials = credentials
+        self.tls = tls
+    }
+
+    /// - Parameter endpoints: in the forms that ``Endpoint/init(_:)`` reads.
+    public init(endpoints: [String], credentials: Credentials? = nil, tls: TLSOptions? = nil) throws(MoonraftError) {
+        var parsed: [Endpoint] = []
+        for text in endpoints { parsed.append(try Endpoint(text)) }
+        self.init(endpoints: parsed, credentials: credentials, tls: tls)
+    }
+
+    func validate() throws(MoonraftError) {
+        if endpoints.isEmpty { throw MoonraftError(.invalidArgument, "a client needs at least one endpoint") }
+        let times = [requestTimeout, connectTimeout, keepaliveTime, keepaliveTimeout]
+        guard times.allSatisfy({ $0 > .zero && $0 <= .longestWait }) else {
+            throw MoonraftError(.invalidArgument, "the times of a client must be positive and at most ten years")
+        }
+        if tls != nil, let plain = endpoints.first(where: { !$0.usesTLS(hasOptions: true) }) {
+            throw MoonraftError(.invalidArgument, "there are TLS options, but the endpoint \(plain) is not encrypted")
+        }
+    }
+}

@@ -1,0 +1,33 @@
+/// How a client proves who it is. A client certificate (``TLSOptions``) needs no credentials.
+///
+/// Printing a value never shows its secret.
+public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable {
+    package enum Kind: Sendable {
+        case password(user: String, password: String)
+        case token(String)
+        case provider(@Sendable () async throws -> String)
+    }
+
+    package let kind: Kind
+
+    /// Logs in, and logs in again whenever a member rejects the token. It also works while authentication is off.
+    public static func password(user: String, password: String) -> Credentials {
+        Credentials(kind: .password(user: user, password: password))
+    }
+
+    /// Sends a token that somebody else has issued, for example a JWT.
+    public static func token(_ token: String) -> Credentials { Credentials(kind: .token(token)) }
+
+    /// Asks `provider` for a token before the first request, and whenever a member rejects the last one.
+    public static func tokenProvider(_ provider: @escaping @Sendable () async throws -> String) -> Credentials {
+        Credentials(kind: .provider(provider))
+    }
+
+    /// The kind of the credentials, without the secret.
+    public var description: String {
+        if case .password(let user, _) = kind { "the password of \(user)" } else { "a token" }
+    }
+
+    /// Keeps the secret out of `dump`.
+    public var customMirror: Mirror { Mirror(self, children: []) }
+}

@@ -1,0 +1,80 @@
+/// Why a request or a recipe failed.
+///
+/// The client throws two other errors: ``PolicyRejection`` if a plugin rejects a request, and `CancellationError` if the
+/// task is cancelled. A write whose task was cancelled may still take effect.
+///
+/// A `Code` is a pattern in a `catch` clause: `catch MoonraftError.Code.outcomeUnknown { … }`.
+public struct MoonraftError: Error, Sendable, CustomStringConvertible {
+    /// What a caller can react to. Later versions may add codes.
+    public struct Code: Sendable, Hashable, CustomStringConvertible {
+        /// The name of the code.
+        public let description: String
+
+        private init(_ name: String) { description = name }
+
+        /// No member served the request in time. **It had no effect,** so it is safe to send it again.
+        public static let unavailable = Code("unavailable")
+        /// A write was sent, but its result did not arrive. **It may have taken effect, or may still do so.**
+        public static let outcomeUnknown = Code("outcomeUnknown")
+        /// The client and all members reject each other's certificates, or do not agree on whether to use TLS.
+        public static let tls = Code("tls")
+        /// The credentials are wrong or missing.
+        public static let unauthenticated = Code("unauthenticated")
+        /// The user's roles, or a plugin's `authz` hook, do not allow the request.
+        public static let permissionDenied = Code("permissionDenied")
+        /// The request or the configuration is malformed, or too large.
+        public static let invalidArgument = Code("invalidArgument")
+        /// A lease, user, role, member or procedure does not exist.
+        public static let notFound = Code("notFound")
+        /// A user, role or member exists already.
+        public static let alreadyExists = Code("alreadyExists")
+        /// The cluster no longer has the history of that revision.
+        public static let compacted = Code("compacted")
+        /// The cluster has not reached that revision.
+        public static let futureRevision = Code("futureRevision")
+        /// The cluster no longer has the history that the client has seen. It was restored or replaced.
+        public static let historyChanged = Code("historyChanged")
+        /// The database has reached its quota.
+        public static let noSpace = Code("noSpace")
+        /// The lease of a scope has ended or may end at any moment, or the key of a lock is gone.
+        public static let leaseLost = Code("leaseLost")
+        /// Somebody else held the lock until the timeout.
+        public static let lockUnavailable = Code("lockUnavailable")
+        /// Other writers changed the keys of a transaction in each of its attempts.
+        public static let conflict = Code("conflict")
+        /// The server does not have this call. etcd has no plugins and no procedures.
+        public static let unsupported = Code("unsupported")
+        /// The client was closed, or the scope of a sequence has ended.
+        public static let closed = Code("closed")
+        /// The server rejected the request for another reason. See the message and the status.
+        public static let rejected = Code("rejected")
+
+        /// Makes a code a pattern in a `catch` clause.
+        public static func ~= (code: Code, error: any Error) -> Bool { (error as? MoonraftError)?.code == code }
+    }
+
+    /// The kind of the failure.
+    public let code: Code
+    /// The server's text, or the client's description of the cause.
+    public let message: String
+    /// The status that the server sent; nil if the client found the problem.
+    public package(set) var status: StatusCode?
+    /// The id of the request in Moonraft's audit records, if it has one.
+    public package(set) var requestID: String?
+    /// The failure in gRPC's terms, for a command line client that prints them.
+    package var callError: CallError?
+    /// For a watch that fails with `compacted`: the revision up to which the history is gone.
+    public package(set) var compactRevision: Revision?
+
+    /// Creates an error, for example in a test's stand-in for the client.
+    public init(_ code: Code, _ message: String) {
+        self.code = code
+        self.message = message
+    }
+
+    /// The code and the message.
+    public var description: String { "\(code): \(message)" }
+
+    /// Whether the cluster may serve the same request later.
+    var isTransient: Bool { code == .unavailable || code == .outcomeUnknown || code == .tls }
+}

@@ -1,0 +1,29 @@
+/// A plugin of Moonraft rejected the request, which had no effect.
+///
+/// An `authz` hook does not reveal its reason, so its denial is a ``MoonraftError`` with the code `permissionDenied`.
+public struct PolicyRejection: Error, Sendable, Hashable, CustomStringConvertible {
+    /// The id of the plugin's binding.
+    public let plugin: String
+    /// The plugin's own text.
+    public let message: String
+    /// The id with which `moonraft audit query` finds the request; nil unless a plugin audits it.
+    public let requestID: String?
+    /// The status that the plugin chose.
+    public let status: StatusCode
+
+    /// Reads `plugin ID: TEXT`, which ends with ` [id REQUEST]` if the request has an id. Nil for any other message.
+    init?(_ text: String, status: StatusCode, requestID: String?) {
+        let prefix = "plugin "
+        guard text.hasPrefix(prefix), let colon = text.firstRange(of: ": ") else { return nil }
+        let suffix = requestID.map { " [id \($0)]" } ?? ""
+        plugin = String(text[..<colon.lowerBound].dropFirst(prefix.count))
+        message = String(text[colon.upperBound...].dropLast(text.hasSuffix(suffix) ? suffix.count : 0))
+        self.requestID = requestID
+        self.status = status
+    }
+
+    /// The text that other clients show.
+    public var description: String {
+        "plugin \(plugin): \(message)" + (requestID.map { " [id \($0)]" } ?? "")
+    }
+}

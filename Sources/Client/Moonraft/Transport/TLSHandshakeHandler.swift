@@ -1,0 +1,116 @@
+import NIOCore
+import NIOSSL
+import NIOTLS
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
+/// Follows the TLS handler. It holds all output back until the member's certificate has passed its check, and says in
+/// words why TLS has failed.
+final class TLSHandshakeHandler: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+
+    private let tls: NIOSSLHandler
+    private let host: String
+    /// The DNS name that the certificate must list; nil for an IP address, or if nothing is verified.
+    private let requiredName: String?
+    private var isComplete = false
+    private var heldWrites: [(data: NIOAny, promise: EventLoopPromise<Void>?)] = []
+
+    /// The TLS handler, and this one after it.
+    static func makeHandlers(_ context: NIOSSLContext, host: String, verifies: Bool) throws -> [any ChannelHandler] {
+        // TLS has no field for an IP address. Without a name, NIOSSL compares the address of the socket.
+        let name = (try? SocketAddress(ipAddress: host, port: 0)) == nil ? host : nil
+        let tls = try NIOSSLClientHandler(context: context, serverHostname: name)
+        return [tls, TLSHandshakeHandler(tls, host: host, requiredName: verifies ? name : nil)]
+    }
+
+    private init(_ tls: NIOSSLHandler, host: String, requiredName: String?) {
+        self.tls = tls
+        self.host = host
+        self.requiredName = requiredName
+    }
+
+    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+        if isComplete { context.write(data, promise: promise) } else { heldWrites.append((data, promise)) }
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isComplete { context.fireChannelRead(data) }
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        for write in heldWrites { write.promise?.fail(ChannelError.ioOnClosedChannel) }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard case TLSUserEvent.handshakeCompleted = event else { return context.fireUserInboundEventTriggered(event) }
+        if let requiredName, !Self.covers(dnsNames, requiredName) {
+            context.fireErrorCaught(wrongName)
+            return context.close(promise: nil)
+        }
+        isComplete = true
+        let writes = heldWrites
+        heldWrites = []
+        for write in writes { context.write(write.data, promise: write.promise) }
+        context.flush()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.fireErrorCaught(explanation(of: error) ?? error)
+    }
+
+    // MARK: Names
+
+    private var dnsNames: [String] {
+        let names = tls.peerCertificate?._subjectAlternativeNames().filter { $0.nameType == .dnsName }
+        return (names ?? []).map { String(decoding: $0.contents, as: UTF8.self) }
+    }
+
+    /// The rule of RFC 9525, which etcd's Go client follows too: a wildcard stands for the whole first label.
+    static func covers(_ names: [String], _ host: String) -> Bool {
+        let host = (host.hasSuffix(".") ? String(host.dropLast()) : host).lowercased()
+        let wildcard = host.firstIndex(of: ".").map { "*" + host[$0...] }
+        return names.contains { $0.lowercased() == host || $0.lowercased() == wildcard }
+    }
+
+    private var wrongName: ConnectError {
+        ConnectError("the server's certificate is not valid for \(host)", isTLS: true)
+    }
+
+    // MARK: Explanations
+
+    private func explanation(of error: any Error) -> ConnectError? {
+        if let error = error as? NIOSSLExtraError, error == .failedToValidateHostname { return wrongName }
+        guard error is NIOSSLError || error is BoringSSLError else { return nil }
+        // BoringSSL's reasons are available only as text.
+        let text = "\(error)"
+        if text.contains("CERTIFICATE_VERIFY_FAILED") { return ConnectError(untrustedReason, isTLS: true) }
+        let reasons = [
+            ("WRONG_VERSION_NUMBER", "the server does not speak TLS"),
+            ("CERTIFICATE_REQUIRED", "the server requires a client certificate"),
+            ("UNKNOWN_CA", "the server does not trust the authority of the client's certificate"),
+            ("CERTIFICATE_EXPIRED", "the server says that the client's certificate has expired"),
+            ("CERTIFICATE_REVOKED", "the server says that the client's certificate is revoked"),
+            ("CERTIFICATE", "the server rejects the client's certificate, or requires one"),
+            ("HANDSHAKE_FAILURE", "the TLS handshake failed; the server may require a client certificate"),
+            ("_ALERT_", "the server rejects the TLS handshake: \(text)"),
+        ]
+        if let known = reasons.first(where: { text.contains($0.0) }) { return ConnectError(known.1, isTLS: true) }
+        // A member that stops closes its connections in the same way.
+        return ConnectError(isComplete ? "the server closed the connection" : "the server ended the TLS handshake")
+    }
+
+    private var untrustedReason: String {
+        let now = Int(Date().timeIntervalSince1970)
+        if let certificate = tls.peerCertificate {
+            if certificate.notValidAfter < now { return "the server's certificate has expired" }
+            if certificate.notValidBefore > now { return "the server's certificate is not valid yet" }
+        }
+        return "the server's certificate is not signed by a trusted authority, or is not meant for servers"
+    }
+}

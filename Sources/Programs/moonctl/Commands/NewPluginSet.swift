@@ -1,0 +1,72 @@
+import ArgumentParser
+import FoundationEssentials
+import Moonraft
+import MoonraftStateMachine
+import MoonraftWire
+import SwiftProtobuf
+
+/// The options of all commands that store a new set.
+struct NewSetOptions: ParsableArguments {
+    @Option(help: "A file with [[plugin]] tables for the set. Other plugins keep theirs.", completion: .file())
+    var bindings: String?
+    @Option(name: .shortAndLong, help: "Why the set is pushed. `plugin list` shows it.") var message: String?
+
+    var file: String { bindings ?? "" }
+
+    /// The text of `--bindings`; empty without it. This also checks `--message`, before anything is sent.
+    fileprivate func read() throws(CommandError) -> String {
+        guard (message ?? "").utf8.count <= PluginState.maximumMessageBytes else {
+            throw .badArguments("--message has more than \(PluginState.maximumMessageBytes) bytes")
+        }
+        if file.isEmpty { return "" }
+        guard let data = FileManager.default.contents(atPath: file), let text = String(validating: data, as: UTF8.self)
+        else { throw CommandError(.error, "cannot read \(file)") }
+        return text
+    }
+}
+
+/// Stores a set that `moonraft plugin draft` derives from the last one. That program has Lua, so it can check the set.
+enum NewPluginSet {
+    static func store(
+        _ change: PluginDraftRequest.Change, _ options: NewSetOptions, _ session: Session
+    ) async throws(CommandError) {
+        var draft = PluginDraftRequest(change)
+        (draft.bindings, draft.bindingsFile) = (try options.read(), options.file)
+        let state: Moonraftpb_PluginListResponse = try await session.call(.pluginList, Moonraftpb_PluginListRequest())
+        var (pushed, inherits) = ([PluginArchive](), true)
+        if case .push(let archives, let replace, _) = change { (pushed, inherits) = (archives, !replace) }
+        for entry in state.sets.first(where: { inherits && $0.number == state.head })?.packages ?? [] {
+            if (pushed + draft.inherited).contains(where: { $0.digest == entry.digest }) { continue }
+            let files = try await PluginSetFiles.download(entry, session)
+            draft.inherited.append(
+                PluginArchive(name: entry.name, version: entry.version, digest: entry.digest, files: files))
+        }
+        do {
+            draft.state = Data(try state.serializedBytes() as [UInt8])
+            let output = try await ServerProgram.output(of: ["plugin", "draft"], input: JSONEncoder().encode(draft))
+            switch try JSONDecoder().decode(PluginDraftResult.self, from: output) {
+            case .rejected(let message, let hint): throw CommandError(.error, message, hint: hint)
+            case .set(let encoded, let warnings):
+                for warning in warnings { session.warn("Warning: \(warning)") }
+                var request = Moonraftpb_PluginPutSetRequest()
+                request.set = try Moonraftpb_PluginSet(serializedBytes: [UInt8](encoded))
+                (request.set.message, request.base) = (options.message ?? "", state.head)
+                try await upload(pushed.filter { !state.packages.contains($0.digest) }, and: request, session)
+            }
+        } catch {
+            throw CommandError(error)
+        }
+    }
+
+    private static func upload(
+        _ archives: [PluginArchive], and request: Moonraftpb_PluginPutSetRequest, _ session: Session
+    ) async throws {
+        for piece in try archives.flatMap(MoonraftClient.Plugins.pieces) {
+            let _: Moonraftpb_PluginPutPieceResponse = try await session.call(.pluginPutPiece, piece)
+        }
+        let response: Moonraftpb_PluginPutSetResponse = try await session.call(.pluginPutSet, request)
+        let names = request.set.packages.map { "\($0.name) \($0.version)" + $0.shadowNote }
+        session.line("Set \(response.number) pushed: \(names.joined(separator: ", "))")
+        session.line("`\(Program.name) plugin activate` activates it")
+    }
+}

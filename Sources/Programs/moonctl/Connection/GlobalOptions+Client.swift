@@ -1,0 +1,66 @@
+import Logging
+import Moonraft
+import MoonraftText
+
+extension GlobalOptions {
+    /// A channel that tries the endpoints in their order.
+    ///
+    /// - Parameter waits: whether calls go on trying until their timeout while no endpoint accepts a connection.
+    func channel(to endpoints: [Endpoint], waits: Bool = false) -> ClusterChannel {
+        var configuration = ClientConfiguration(endpoints: endpoints, credentials: credentials, tls: tls)
+        configuration.requestTimeout = commandTimeout
+        configuration.connectTimeout = dialTimeout
+        // Zero means no keepalive to etcdctl.
+        configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .longestWait
+        configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .longestWait
+        configuration.waitsForConnection = waits
+        configuration.shufflesEndpoints = false
+        configuration.userAgent = Program.name
+        var logger = Logger(label: Program.name, factory: StreamLogHandler.standardError(label:))
+        logger.logLevel = isDebug ? .debug : .critical
+        return ClusterChannel(configuration, logger: logger)
+    }
+
+    /// Nil unless a flag asks for TLS. Reads the files once, to reject them before anything is sent.
+    static func tls(_ flags: GlobalFlags) throws(CommandError) -> TLSOptions? {
+        for (flag, path) in [("cert", flags.cert), ("key", flags.key), ("cacert", flags.cacert)] where path == "" {
+            throw .badArguments("empty string is passed to --\(flag) option")
+        }
+        var tls = TLSOptions(trustRoots: flags.cacert.map { .file($0) })
+        if let cert = flags.cert, let key = flags.key {
+            tls.identity = .init(certificateChain: .file(cert), privateKey: .file(key))
+        } else if flags.cert != nil || flags.key != nil {
+            throw .badArguments(
+                "KeyFile and CertFile must both be present[key: \(flags.key ?? ""), cert: \(flags.cert ?? "")]")
+        }
+        tls.insecureSkipVerify = flags.insecureSkipTlsVerify == true
+        // A forged DNS response must not choose the name.
+        if let domain = flags.discoverySrv, !domain.isEmpty, flags.insecureDiscovery == false {
+            tls.serverName = domain
+        }
+        let isAsked = tls.trustRoots != nil || tls.identity != nil || tls.insecureSkipVerify || tls.serverName != nil
+        guard isAsked || flags.insecureTransport == false else { return nil }
+        do throws(ConnectError) {
+            _ = try tls.makeContext()
+        } catch {
+            throw .badArguments(error.description)
+        }
+        return tls
+    }
+}
+
+extension Endpoint {
+    init(argument text: String) throws(CommandError) {
+        do throws(MoonraftError) {
+            try self.init(text)
+        } catch {
+            throw .badArguments(error.message)
+        }
+    }
+
+    /// The part that two spellings of the same endpoint have in common: host and port, or a path.
+    static func place(_ text: String) -> String {
+        guard let endpoint = try? Endpoint(text) else { return text }
+        return if case .unix(let path) = endpoint.address { path } else { endpoint.authority }
+    }
+}

@@ -1,0 +1,199 @@
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftTOML
+import MoonraftWire
+
+/// A new set, while `push`, `promote` or `drop` derives it from the last one.
+struct PluginSetDraft {
+    /// Why there is no new set, and what the operator can do.
+    struct Problem: Error {
+        let message: String
+        let hint: String?
+
+        init(_ message: String, hint: String? = nil) {
+            self.message = message
+            self.hint = hint
+        }
+    }
+
+    /// The packages of the last set.
+    private let inherited: [PluginArchive]
+    private var tables: [BindingText.Table]
+    /// May hold packages that no binding uses any more.
+    private var entries: [Moonraftpb_PluginPackage]
+    /// The packages from this machine.
+    private var local: [PluginPackage] = []
+    /// The ids of the tables in `--bindings`.
+    private let changedIDs: [String]
+
+    var bindings: [PluginBinding] { tables.map(\.binding) }
+
+    /// - Parameter isEmpty: whether to leave out all plugins of the last set.
+    init(_ state: Moonraftpb_PluginListResponse, _ request: PluginDraftRequest, isEmpty: Bool) throws(Problem) {
+        let base = isEmpty ? nil : state.sets.first { $0.number == state.head }
+        let old = try Self.parse(base?.bindings ?? "", file: "set \(state.head)")
+        let changes = try Self.parse(request.bindings, file: request.bindingsFile, beside: old)
+        inherited = request.inherited
+        entries = base?.packages ?? []
+        changedIDs = changes.map(\.binding.id)
+        tables = try Self.parse(BindingText.merge(old, changes: changes, packages: []))
+    }
+
+    private static func parse(
+        _ text: String, file: String = "set", beside base: [BindingText.Table] = []
+    ) throws(Problem) -> [BindingText.Table] {
+        do throws(ConfigurationError) {
+            return try BindingText.tables(text, file: file, beside: base)
+        } catch {
+            throw Problem("\(error)")
+        }
+    }
+
+    // MARK: Changes
+
+    /// Replaces the packages of the same names, except in shadows that have their own version. A package without a
+    /// binding gets the simplest one.
+    mutating func add(_ packages: [(package: PluginPackage, manifest: PluginManifest)]) throws(Problem) {
+        let priorities = packages.map { (name: $0.package.name, priority: $0.manifest.priority) }
+        tables = try Self.parse(BindingText.merge(tables, changes: [], packages: priorities))
+        for (package, manifest) in packages { put(package, manifest, shadow: "") }
+    }
+
+    /// Runs a package in a shadow of each binding of its name, which keeps its own version. Adds the missing shadows.
+    mutating func addShadows(_ package: PluginPackage, _ manifest: PluginManifest) throws(Problem) {
+        let name = package.name
+        let originals = bindings.filter { $0.name == name && $0.shadowOf == nil }
+        guard !originals.isEmpty, entries.contains(where: { $0.name == name }) else {
+            throw Problem(
+                "the last set has no version of \(name) to compare with",
+                hint: "Push it without --shadow. With mode = \"warn\" in its binding, it rejects nothing.")
+        }
+        for original in originals where !bindings.contains(where: { $0.name == name && $0.shadowOf == original.id }) {
+            let id = "\(original.id)-shadow"
+            let text = "[[plugin]]\nname = \"\(name)\"\nid = \"\(id)\"\nshadow_of = \"\(original.id)\"\n"
+            tables = try Self.parse((tables.map(\.text) + [text]).joined(separator: "\n"))
+        }
+        for shadow in bindings where shadow.name == name && originals.contains(where: { $0.id == shadow.shadowOf }) {
+            put(package, manifest, shadow: shadow.id)
+        }
+    }
+
+    /// Gives the version of a shadow to all bindings of its package, and removes the shadows that run this version.
+    ///
+    /// - Parameter name: the id of a shadow, or the name of its package.
+    mutating func promote(_ name: String) throws(Problem) {
+        let versions = try shadows(name).compactMap { ownEntry(of: $0) }
+        guard var version = versions.first else {
+            throw Problem(
+                "the shadow \"\(name)\" has no version of its own",
+                hint: "Only a version that was pushed with --shadow can be promoted.")
+        }
+        guard versions.allSatisfy({ $0.digest == version.digest }) else {
+            throw Problem("the shadows of \(name) run different versions; name one of them by its id")
+        }
+        let promoted = bindings.filter { ownEntry(of: $0)?.digest == version.digest }
+        for shadow in promoted where !changedIDs.contains(shadow.shadowOf ?? "") {
+            // Without these, the plugin would not decide as its shadow has.
+            guard let key = ["config", "match", "budget"].first(where: { shadow.table[$0] != nil }) else { continue }
+            throw Problem(
+                "the shadow \"\(shadow.id)\" has its own \(key)",
+                hint: "Pass the new table of \"\(shadow.shadowOf ?? "")\" with --bindings.")
+        }
+        remove(promoted)
+        version.shadow = ""
+        put(version)
+    }
+
+    /// Removes shadows.
+    ///
+    /// - Parameter name: the id of a shadow, or the name of its package.
+    mutating func drop(_ name: String) throws(Problem) { remove(try shadows(name)) }
+
+    private func shadows(_ name: String) throws(Problem) -> [PluginBinding] {
+        let all = bindings.filter { $0.shadowOf != nil }
+        let found = all.first { $0.id == name }.map { [$0] } ?? all.filter { $0.name == name }
+        guard found.isEmpty else { return found }
+        throw Problem(
+            "the last set has no shadow \"\(name)\"",
+            hint: all.isEmpty ? nil : "Its shadows: \(all.map(\.id).joined(separator: ", "))")
+    }
+
+    private mutating func remove(_ removed: [PluginBinding]) {
+        tables.removeAll { table in removed.contains { $0.id == table.binding.id } }
+    }
+
+    private mutating func put(_ package: PluginPackage, _ manifest: PluginManifest, shadow: String) {
+        var entry = Moonraftpb_PluginPackage()
+        entry.name = package.name
+        entry.version = manifest.version
+        entry.digest = package.digest
+        entry.shadow = shadow
+        put(entry)
+        if !local.contains(where: { $0.digest == package.digest }) { local.append(package) }
+    }
+
+    private mutating func put(_ entry: Moonraftpb_PluginPackage) {
+        entries.removeAll { $0.name == entry.name && $0.shadow == entry.shadow }
+        entries.append(entry)
+    }
+
+    /// The version that only this binding runs; nil if it runs the common one.
+    private func ownEntry(of binding: PluginBinding) -> Moonraftpb_PluginPackage? {
+        binding.shadowOf == nil ? nil : entries.first { $0.shadow == binding.id && $0.name == binding.name }
+    }
+
+    // MARK: Checks
+
+    /// The bindings with the packages that they use.
+    func finished() throws(Problem) -> Moonraftpb_PluginSet {
+        var set = Moonraftpb_PluginSet()
+        set.bindings = tables.map(\.text).joined(separator: "\n")
+        for name in Set(bindings.map(\.name)).sorted() {
+            guard let common = entries.first(where: { $0.name == name && $0.shadow.isEmpty }) else {
+                throw Problem("the bindings name \"\(name)\", but its directory was not given")
+            }
+            set.packages += [common] + bindings.filter { $0.name == name }.compactMap { ownEntry(of: $0) }
+        }
+        return set
+    }
+
+    static func unpack(_ archive: PluginArchive) throws(Problem) -> PluginPackage {
+        let files = archive.files.map { (path: $0.path, bytes: [UInt8]($0.data)) }
+        guard let package = try? PluginPackage(name: archive.name, files: files) else {
+            throw Problem("the package \(archive.name) cannot be unpacked")
+        }
+        return package
+    }
+
+    /// Checks the bindings against their packages, also those that the set inherits. Returns warnings.
+    func check(_ set: Moonraftpb_PluginSet) throws(Problem) -> [String] {
+        var common: [PluginPackage] = []
+        var shadows: [String: PluginPackage] = [:]
+        for entry in set.packages {
+            let package =
+                local.first { $0.digest == entry.digest }
+                ?? inherited.first { $0.digest == entry.digest }.flatMap { try? Self.unpack($0) }
+            guard let package else { throw Problem("the package \(entry.name) cannot be unpacked") }
+            if entry.shadow.isEmpty { common.append(package) } else { shadows[entry.shadow] = package }
+        }
+        do throws(SetCheck.Problem) {
+            return try SetCheck.run(set.bindings, packages: common, shadows: shadows)
+        } catch {
+            throw Problem(error.message, hint: "Nothing was pushed. \(error.advice)")
+        }
+    }
+
+    /// A shadow that only tries another configuration shares its package with the plugin that decides.
+    func shadowWarnings(active: Moonraftpb_PluginSet?) throws(Problem) -> [String] {
+        let packages = try finished().packages
+        return bindings.compactMap { shadow in
+            guard shadow.mode == .shadow, ownEntry(of: shadow) == nil,
+                let original = bindings.first(where: { $0.id == shadow.shadowOf }), original.name == shadow.name,
+                let old = active?.packages.first(where: { $0.name == shadow.name && $0.shadow.isEmpty }),
+                !packages.contains(where: { $0.digest == old.digest })
+            else { return nil }
+            return "the new version of \(shadow.name) runs in \"\(original.id)\" too, not only in its shadow "
+                + "\"\(shadow.id)\"; --shadow prevents that"
+        }
+    }
+}

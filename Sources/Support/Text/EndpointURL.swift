@@ -1,0 +1,136 @@
+import Glibc
+
+/// An address in URL form, `http://HOST:PORT` or `unix:///PATH`, as listeners and advertised addresses are written.
+///
+/// Rules and error messages follow etcd's `client/pkg/types/urls.go`.
+package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStringConvertible {
+    package enum Scheme: String, Sendable { case http, https, unix, unixs }
+
+    package let scheme: Scheme
+    /// A host name or an IP address, IPv6 without brackets. Empty for all addresses, and for a Unix socket.
+    package let host: String
+    /// 0 for a Unix socket.
+    package let port: Int
+    /// The path of a Unix socket; otherwise empty.
+    package let path: String
+
+    package init(_ scheme: Scheme = .http, host: String, port: Int) {
+        self.scheme = scheme
+        self.host = host
+        self.port = port
+        path = ""
+    }
+
+    /// Reads one URL.
+    package init(_ text: String) throws(SettingText.Problem) {
+        let text = SettingText.trimmed(text)
+        let url = URLParts(text)
+        guard let scheme = Scheme(rawValue: url.scheme) else {
+            throw .init(message: "URL scheme must be http, https, unix, or unixs: \(text)")
+        }
+        self.scheme = scheme
+        if scheme == .unix || scheme == .unixs {
+            // Longer paths do not fit into the address of a socket (unix(7)).
+            guard (1...107).contains(url.socketPath.utf8.count), !url.socketPath.utf8.contains(0) else {
+                throw .init(message: "expected a path of 1 to 107 bytes, as in unix:///path/to/socket: \(text)")
+            }
+            (host, port, path) = ("", 0, url.socketPath)
+            return
+        }
+        guard let authority = url.authority, let port = authority.port, !authority.hasUser,
+            !authority.isBracketed || Self.isAddress(authority.host)
+        else { throw .init(message: "URL address does not have the form \"host:port\": \(text)") }
+        guard url.tail.isEmpty else { throw .init(message: "URL must not contain a path: \(text)") }
+        (host, self.port, path) = (authority.host, port, "")
+    }
+
+    /// Parses a comma-separated list, as in flags.
+    package static func list(_ text: String) throws(SettingText.Problem) -> [EndpointURL] {
+        var urls: [EndpointURL] = []
+        for part in text.split(separator: ",", omittingEmptySubsequences: false) {
+            urls.append(try EndpointURL(String(part)))
+        }
+        return urls
+    }
+
+    package var description: String {
+        "\(scheme.rawValue)://\(isUnixSocket ? path : URLParts.authority(host: host, port: port))"
+    }
+
+    package var isUnixSocket: Bool { scheme == .unix || scheme == .unixs }
+
+    /// Whether connections use TLS.
+    package var isSecure: Bool { scheme == .https || scheme == .unixs }
+
+    /// The address to bind a listener to. As in etcd, `localhost` becomes the IPv4 loopback address, whatever the
+    /// resolver returns first. The wildcard address is `::`, which accepts IPv4 too, even if it was written as
+    /// `0.0.0.0`. Go, and so etcd, does the same.
+    package var bindHost: String {
+        if isUnspecified { return "::" }
+        return host == "localhost" ? "127.0.0.1" : host
+    }
+
+    /// Whether a listener can be bound to this: an address or `localhost`, not a name.
+    package var canBeBound: Bool { isUnixSocket || host.isEmpty || host == "localhost" || Self.isAddress(host) }
+
+    /// The URLs to bind, each address and port once: a listener on all addresses covers the others of its port.
+    package static func listeners(_ urls: [EndpointURL]) -> [EndpointURL] {
+        var kept: [EndpointURL] = []
+        for url in urls.filter(\.isUnspecified) + urls.filter({ !$0.isUnspecified }) {
+            let isCovered = kept.contains { $0.covers(url) }
+            if !isCovered { kept.append(url) }
+        }
+        return kept
+    }
+
+    /// Whether a listener on this URL also accepts the connections to the other.
+    package func covers(_ other: EndpointURL) -> Bool {
+        if isUnixSocket || other.isUnixSocket { return isUnixSocket && path == other.path }
+        // Port 0 asks the system for a free port, which differs each time.
+        return port != 0 && port == other.port && (isUnspecified || bindHost == other.bindHost)
+    }
+
+    /// Whether this is the wildcard address, which others cannot connect to.
+    package var isUnspecified: Bool { !isUnixSocket && isAnyHost }
+
+    private var isAnyHost: Bool { host.isEmpty || host == "0.0.0.0" || host == "::" }
+
+    /// Order of the printed form, which is the order in which etcd lists URLs.
+    package static func < (left: EndpointURL, right: EndpointURL) -> Bool {
+        left.description.utf8.lexicographicallyPrecedes(right.description.utf8)
+    }
+
+    private static func isAddress(_ host: String) -> Bool {
+        var storage = in6_addr()
+        return inet_pton(AF_INET, host, &storage) == 1 || inet_pton(AF_INET6, host, &storage) == 1
+    }
+}
+
+/// One member that `initial-cluster` names.
+package struct InitialMember: Equatable, Sendable {
+    package let name: String
+    /// Sorted.
+    package let peerURLs: [EndpointURL]
+
+    package init(name: String, peerURLs: [EndpointURL]) {
+        self.name = name
+        self.peerURLs = peerURLs
+    }
+
+    /// Reads `NAME=URL,NAME=URL,…`; a name may occur several times, each time with one URL.
+    package static func list(_ text: String) throws(SettingText.Problem) -> [InitialMember] {
+        var urls: [String: [EndpointURL]] = [:]
+        for part in text.split(separator: ",") {
+            let chunks = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            let url = try EndpointURL(chunks.count == 2 ? String(chunks[1]) : "")
+            urls[String(chunks[0]), default: []].append(url)
+        }
+        return urls.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
+            .map { InitialMember(name: $0.key, peerURLs: $0.value.sorted()) }
+    }
+
+    /// The form that ``list(_:)`` reads.
+    package static func text(_ members: [InitialMember]) -> String {
+        members.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" } }.joined(separator: ",")
+    }
+}
