@@ -242,7 +242,8 @@ let package = Package(
                 "MoonraftProgress", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
                 argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
             ],
-            path: "Sources/Programs/moonctl"),
+            path: "Sources/Programs/moonctl",
+            swiftSettings: hotPathSettings),
         // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
         .executableTarget(
             name: "MoonraftServer",

@@ -11,12 +11,12 @@ rm -rf "$package/Sources" "$package/Tests"
 cp -rp Examples/Sources Examples/Tests "$package"
 cat Examples/Package.swift - >"$package/Package.swift" <<'SWIFT'
 package.dependencies.append(.package(url: "https://github.com/swiftlang/swift-docc-plugin", from: "1.4.0"))
-package.targets.append(.target(name: "Snippets", dependencies: [.product(name: "MoonraftTesting", package: "moonraft")]))
+package.targets.append(.target(name: "Documents", dependencies: [.product(name: "MoonraftTesting", package: "moonraft")]))
 SWIFT
 
 # Each block becomes a function that has a client.
-mkdir "$package/Sources/Snippets"
-python3 - "$package/Sources/Snippets" README.md Sources/Client/Moonraft/Documentation.docc/*.md <<'PYTHON'
+mkdir "$package/Sources/Documents"
+python3 - "$package/Sources/Documents" README.md Sources/Client/Moonraft/Documentation.docc/*.md <<'PYTHON'
 import re, sys
 from pathlib import Path
 

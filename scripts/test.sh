@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs lint, the unit tests, and then the tests of the release build: plugins, simulator, library and end-to-end.
+# Runs lint, both builds, the unit tests, and then the tests of the release build: plugins, simulator, library and end-to-end.
 #
 #   test.sh          what CI runs
 #   test.sh --long   the slow variations
@@ -20,6 +20,15 @@ stage() {
     echo "== $name: $((SECONDS - started)) s${failed[*]:+; failed so far: ${failed[*]}}"
 }
 
+# Both at once, because each often has work for only one core. They share the resolved versions, so those come first.
+build() {
+    swift package --scratch-path .build-debug resolve || return 1
+    nice swift build --build-tests "${debug[@]}" &
+    local tests=$! status=0
+    scripts/build.sh || status=1
+    wait $tests && return $status
+}
+
 # Hash tables differ between processes. The same seeds must still give the same runs.
 simulate() {
     local first second
@@ -37,7 +46,7 @@ end_to_end() {
 }
 
 if [ "${1:-}" = --long ]; then
-    scripts/build.sh && swift build --build-tests "${debug[@]}" || exit 1
+    build || exit 1
     stage simulation simulate 2000
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600
@@ -49,9 +58,9 @@ if [ "${1:-}" = --long ]; then
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
-    stage "unit tests" swift test "${debug[@]}"
-    stage "release build" scripts/build.sh
-    [[ " ${failed[*]} " != *" release build "* ]] || exit 1
+    stage builds build
+    [[ " ${failed[*]} " != *" builds "* ]] || exit 1
+    stage "unit tests" swift test --skip-build "${debug[@]}"
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
     stage simulation simulate 200
     stage library scripts/test-library.sh

@@ -20,7 +20,9 @@ import Testing
         let doubtful = [
             CallError(.unavailable, "etcdserver: request timed out"),
             CallError(.unavailable, "etcdserver: leader changed"),
-            CallError(.unavailable, "upstream connect error"), CallError(.unknown, "context deadline exceeded"),
+            CallError(.unavailable, "upstream connect error"),
+            CallError(.unknown, "Unexpected non-200 HTTP Status Code (500)."),
+            CallError(.unknown, "context deadline exceeded"),
         ]
         for error in harmless { #expect(retries(.write, after: error), "\(error)") }
         for error in doubtful {

@@ -133,6 +133,27 @@ import Testing
         }
     }
 
+    /// Current etcd names no limit on streams, and SwiftNIO then allows 100.
+    @Test(arguments: servers) func moreWatchesThanStreamsDoNotBlockRequests(server: Server) async throws {
+        try await TestCluster.run(
+            options: .init(server: server, arguments: server == .etcd() ? [] : ["--max-concurrent-streams=20"])
+        ) { cluster in
+            let (client, started) = (cluster.client, Log<Void>())
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<250 {
+                    group.addTask {
+                        try await client.withWatch(.all) { watch in
+                            started.add(())
+                            _ = try await watch.next()
+                        }
+                    }
+                }
+                try await eventually { started.entries.count == 250 }
+                try await client.put("k", "")
+            }
+        }
+    }
+
     @Test func aWatchNeverEndsWithoutAnError() async throws {
         try await withCluster(.moonraft()) { cluster, client in
             let escaped = try await client.withWatch(.all) { $0 }

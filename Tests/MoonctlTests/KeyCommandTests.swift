@@ -138,6 +138,14 @@ import Testing
                 })
     }
 
+    @Test func aWatchNeverResumesBeforeTheRevisionThatWasAskedFor() throws {
+        server.on(
+            "Watch", .init(["created: true"], then: RPCStatus(.unavailable, "gone")), .rejection("etcdserver: no"))
+        server.on("Range", "header { revision: 9 }")
+        try console.run("watch a --rev 6")
+        #expect(server.calls().count { $0 == "Watch create_request { key: 'a' start_revision: 6 }" } == 2)
+    }
+
     @Test func aProgramGetsEachEventAndItsFailureEndsTheWatch() throws {
         server.on(
             "Watch", .init(["header { revision: 9 } events { kv { key: 'k' value: 'v' mod_revision: 8 } }"], then: nil))

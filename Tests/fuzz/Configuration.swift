@@ -1,5 +1,6 @@
 // What operators write.
 
+import Moonraft
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftText

@@ -12,9 +12,10 @@ import tempfile
 import time
 from pathlib import Path
 
+HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 
-from cluster import SETTLE, Cluster
+from cluster import SETTLE, Cluster  # noqa: E402
 
 #: Seconds that a fault lasts: from less than an election to more than the TTL of the locks.
 SHORTEST, LONGEST = 0.3, 6.0

@@ -208,6 +208,7 @@ def test_a_learner_checks_users_too(root, learner):
         assert read(key, login) is None
 
 
+@pytest.mark.long
 def test_without_a_quorum_users_are_evaluated_by_what_is_known(cluster, root):
     """Serializable reads and the status are for this case. What needs a leader says so; it is not rejected as forbidden."""
     root.put(b"a/alone", b"v")

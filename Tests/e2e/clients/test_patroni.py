@@ -92,6 +92,7 @@ def test_the_store_loses_its_leader(store, nodes):
     until(nodes, lambda: all(rows(node) == 102 for node in nodes), 20)
 
 
+@pytest.mark.long
 def test_failover(nodes):
     """The machine of the primary is gone. Its lease ends, and the other one takes over."""
     old, new = primary(nodes), replicas(nodes)[0]

@@ -80,6 +80,7 @@ def test_what_was_acknowledged_outlives_a_power_failure(tmp_path, binary):
 
 @pytest.mark.moonraft
 @pytest.mark.timeout(120)
+@pytest.mark.long
 def test_faulty_disks_and_clocks(tmp_path, binary):
     if faultfs.library() is None:
         pytest.skip("no C compiler to build the disk shim with")

@@ -110,3 +110,12 @@ def test_a_program_does_not_outlive_its_lock(start, client):
     client.delete(key.encode())
     assert holder.process.wait(30) == 1
     assert not Path("/proc", process).exists()
+
+
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
+def test_a_signal_reaches_the_program_before_the_lock_is_released(start, client, number):
+    script = "trap 'echo ends; exit 7' HUP TERM; echo begins; while sleep 0.05; do :; done"
+    holder = start(moonctl_binary(), "lock", "signalled", "--", "sh", "-c", script)
+    assert holder.lines(1) == ["begins"]
+    holder.process.send_signal(number)
+    assert holder.process.wait(30) == 7 and waiting(client, b"signalled/") == 0

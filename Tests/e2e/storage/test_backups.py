@@ -240,6 +240,7 @@ def test_a_member_that_was_away_saves_no_old_data(tmp_path):
         eventually(lambda: "has not caught up with a leader" in away.log_path.read_text(), 60)
 
 
+@pytest.mark.long
 def test_one_member_works_for_all_and_others_take_over(tmp_path):
     """Each member has a directory of its own, so the files show who did it."""
     with Cluster(tmp_path, 3) as cluster:

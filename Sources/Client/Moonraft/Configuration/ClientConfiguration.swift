@@ -16,8 +16,8 @@ public struct ClientConfiguration: Sendable {
     public var keepaliveTime = Duration.seconds(5)
     /// If nothing arrives for this long after the health check, the client closes the connection.
     public var keepaliveTimeout = Duration.seconds(3)
-    /// Whether a request goes on trying until its timeout while no member accepts a connection. A problem with a
-    /// certificate is always reported at once.
+    /// Whether a request goes on trying until its timeout while no member accepts a connection. If TLS fails
+    /// at all endpoints, that is reported at once.
     public var waitsForConnection = true
 
     /// A command line client uses the endpoints in the order of its flag.

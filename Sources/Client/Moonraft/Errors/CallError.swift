@@ -36,6 +36,8 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     /// The reason why a wait has ended early.
     static var interruptedWait: CallError { Task.isCancelled ? cancelled(.unsent) : deadlineExceeded(.unsent) }
 
+    static let noFreeStream = CallError(.unavailable, "too many calls and watches are open", origin: .unsent)
+
     static let closed = CallError(.cancelled, "the client is closed", origin: .closed)
 
     /// The text that gRPC's Go library prints: `rpc error: code = NotFound desc = …`.
@@ -91,7 +93,8 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         case .deadlineExceeded, .cancelled: return .interrupted
         case .unavailable, .internal: return isServerMessage ? .rejected : .interrupted
         case .unknown:
-            return has("context deadline exceeded", "context canceled", "raft: stopped") ? .interrupted : .rejected
+            return has("context deadline exceeded", "context canceled", "raft: stopped", "request cancelled")
+                || isMalformed ? .interrupted : .rejected
         default: return .rejected
         }
     }
@@ -105,6 +108,9 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         case .rejected: code == .unavailable && !message.hasPrefix("plugin ")
         }
     }
+
+    /// grpc-swift's texts for a response without a valid status, such as the error page of a proxy.
+    private var isMalformed: Bool { message.hasPrefix("Unexpected non-200") || message.contains("grpc-status") }
 
     /// Otherwise it comes from gRPC or a proxy, which cannot know what the server has done.
     private var isServerMessage: Bool { message.hasPrefix("etcdserver: ") || message.hasPrefix("moonraft: ") }

@@ -135,6 +135,8 @@ package final class ClusterChannel: Sendable {
                 return Completion(warnings: warnings, sentAt: sentAt)
             } catch var error as CallError {
                 if Task.isCancelled { throw CallError.cancelled(error.origin) }
+                // Other calls have taken the last streams of this connection.
+                if connection != nil, error.message == CallError.noFreeStream.message { continue }
                 let decision = retry.failed(with: error)
                 if error.kind == .rejected { pool.noteSuccess() }
                 if decision.discardsToken, let login { tokens.discard(login) }
@@ -153,7 +155,7 @@ package final class ClusterChannel: Sendable {
     }
 
     private func leave(_ connection: Connection, because error: CallError) {
-        guard connection.acceptsCalls else { return }
+        if connection.isRetired { return }
         logger.debug(
             "leaving a member", metadata: ["endpoint": "\(connection.endpoint)", "reason": "\(error.message)"])
         connection.retire()

@@ -11,6 +11,8 @@ package final class Connection: Sendable {
 
     /// As in etcd's Go client. grpc-swift applies the limit for requests to responses too.
     private static let maximumMessageBytes = Int(Int32.max)
+    /// If a request has not been written this long after its deadline, the connection is closed.
+    private static let stalledWriteTime = Duration.milliseconds(500)
 
     let endpoint: Endpoint
     private let transport: Transport
@@ -75,7 +77,9 @@ package final class Connection: Sendable {
 
     // MARK: Lifetime
 
-    var acceptsCalls: Bool { state.facts.withLock { !$0.isRetired } }
+    var acceptsCalls: Bool { state.facts.withLock { $0.acceptsCalls } }
+
+    var isRetired: Bool { state.facts.withLock { $0.isRetired } }
 
     private var failure: ConnectError? { state.facts.withLock { $0.failure } }
 
@@ -102,12 +106,13 @@ package final class Connection: Sendable {
     /// Closes the connection if the member stays silent while calls are open.
     private func monitor(_ time: Duration, _ timeout: Duration) async throws {
         while true {
-            let (lastRead, openCalls) = state.facts.withLock { ($0.lastRead, $0.openCalls) }
+            let facts = state.facts.withLock { $0 }
+            let lastRead = facts.lastRead
             if lastRead + time > .now {
                 try await Task.sleep(until: lastRead + time)
                 continue
             }
-            if openCalls > 0 {
+            if facts.openCalls > 0, facts.openCalls < facts.maximumStreams {
                 // Any response will do, even an error.
                 _ = try? await exchange(.healthCheck, ByteBuffer(), headers: [], until: timeout.fromNow) { _ in }
                 if state.facts.withLock({ $0.lastRead }) == lastRead {
@@ -133,10 +138,11 @@ package final class Connection: Sendable {
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> [String] {
         let isAccepted = state.facts.withLock {
-            if !$0.isRetired { $0.openCalls += 1 }
-            return !$0.isRetired
+            guard $0.acceptsCalls else { return false }
+            $0.openCalls += 1
+            return true
         }
-        guard isAccepted else { throw lost(.unsent) }
+        guard isAccepted else { throw isRetired ? lost(.unsent) : .noFreeStream }
         defer {
             let isLast = state.facts.withLock {
                 $0.openCalls -= 1
@@ -173,11 +179,18 @@ package final class Connection: Sendable {
                 }
             }
             defer { timer?.cancel() }
+            // The timer cannot end a stream whose write is blocked.
+            let stall = deadline.map {
+                channel.eventLoop.schedule(at: $0 + Self.stalledWriteTime) {
+                    self.close(because: "the server has stopped reading")
+                }
+            }
             // If the server has ended the stream already, its status says more than the failed write.
             try? await stream.outbound.write(contentsOf: [
                 .metadata(metadata), .message(.init(request.readableBytesView)),
             ])
             if !method.staysOpen { await stream.outbound.finish() }
+            stall?.cancel()
             do {
                 var deadline = deadline
                 var parts = stream.inbound.makeAsyncIterator()

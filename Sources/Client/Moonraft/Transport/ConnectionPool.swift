@@ -3,9 +3,12 @@ import Synchronization
 
 /// Chooses the member. All calls share one connection until it fails or a call leaves it; then the next endpoint follows.
 ///
-/// A connection that was left stays open for the calls that it still has.
+/// A connection that was left stays open for the calls that it still has. If one has no free stream, another one joins it.
 final class ConnectionPool: Sendable {
     private typealias Round = OneShot<Result<Connection, CallError>>
+
+    /// For about 6,000 open calls and watches, even if servers allow only 100 streams on each.
+    private static let maximumConnections = 64
 
     private struct State {
         var current: Connection?
@@ -58,8 +61,11 @@ final class ConnectionPool: Sendable {
             let round = Round()
             if state.isClosed {
                 round.resolve(.failure(.closed))
-            } else if let current = state.current, current.acceptsCalls {
-                round.resolve(.success(current))
+            } else if let usable = state.open.values.first(where: \.acceptsCalls) {
+                state.current = usable
+                round.resolve(.success(usable))
+            } else if state.open.count >= Self.maximumConnections {
+                round.resolve(.failure(.noFreeStream))
             } else {
                 state.round = round
                 state.fruitlessRounds += 1
@@ -97,13 +103,12 @@ final class ConnectionPool: Sendable {
 
     private func adopt(_ connection: Connection, at index: Int) -> Result<Connection, CallError> {
         let id = ObjectIdentifier(connection)
-        let (old, isClosed) = state.withLock { state in
+        let isClosed = state.withLock { state in
             defer {
                 (state.current, state.open[id], state.round, state.next) = (connection, connection, nil, index + 1)
             }
-            return (state.current, state.isClosed)
+            return state.isClosed
         }
-        old?.retire()
         connection.onClose { [self] in _ = state.withLock { $0.open.removeValue(forKey: id) } }
         guard isClosed else { return .success(connection) }
         connection.close(because: CallError.closed.message)

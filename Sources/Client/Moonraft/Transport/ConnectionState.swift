@@ -7,10 +7,15 @@ final class ConnectionState: Sendable {
     struct Facts {
         var lastRead = ContinuousClock.now
         var openCalls = 0
+        /// If the server names no limit, as current etcd does, SwiftNIO keeps this one, and holds further streams back.
+        var maximumStreams = 100
         /// Whether new calls must use another connection.
         var isRetired = false
         /// Why the connection has failed.
         var failure: ConnectError?
+
+        /// One stream stays free for the health check.
+        var acceptsCalls: Bool { !isRetired && openCalls < max(1, maximumStreams - 1) }
     }
 
     let facts = Mutex(Facts())
@@ -41,7 +46,11 @@ final class ConnectionObserver: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data).payload {
-        case .settings(.settings): state.readiness.resolve(true)
+        case .settings(.settings(let settings)):
+            if let limit = settings.last(where: { $0.parameter == .maxConcurrentStreams }) {
+                state.facts.withLock { $0.maximumStreams = limit.value }
+            }
+            state.readiness.resolve(true)
         case .goAway: state.facts.withLock { $0.isRetired = true }
         default: break
         }

@@ -22,6 +22,7 @@ package struct WatchLoop {
     private var position: WatchPosition
     /// Whether the next stream must wait for a check of the cluster's history.
     private var needsCheck = false
+    private var isFirstStream = true
 
     /// Sends `request` as it is, and begins at its start revision.
     package init(_ channel: ClusterChannel, _ request: Etcdserverpb_WatchCreateRequest) {
@@ -83,10 +84,11 @@ package struct WatchLoop {
 
     private mutating func follow(_ isConnected: inout Bool, _ emit: (Update) async throws -> Void) async throws {
         var create = request
-        if let revision = position.resumeRevision { create.startRevision = revision }
+        if let revision = position.resumeRevision { create.startRevision = max(revision, request.startRevision) }
         var options = ClusterChannel.Options(timeout: channel.configuration.requestTimeout)
-        // Another member may have another history, so only this loop repeats a watch that has a position.
-        (options.limitsWholeStream, options.retries) = (false, position.seen == nil)
+        // Another member may have another history, so later streams are repeated only by this loop.
+        (options.limitsWholeStream, options.retries) = (false, isFirstStream)
+        isFirstStream = false
         position.beginStream()
         let channel = channel
         try await channel.stream(.watch, Etcdserverpb_WatchRequest.with { $0.createRequest = create }, options) {

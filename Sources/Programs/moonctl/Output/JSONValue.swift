@@ -71,7 +71,8 @@ enum JSONValue {
         output.byte("\"")
         defer { output.byte("\"") }
         // The names of members need no escapes.
-        if string.utf8.allSatisfy({ (UInt8(ascii: "_")...UInt8(ascii: "z")).contains($0) }) {
+        var string = string
+        if string.withUTF8({ $0.allSatisfy { $0 >= UInt8(ascii: "_") && $0 <= UInt8(ascii: "z") } }) {
             return output.text(string)
         }
         for scalar in string.unicodeScalars {
