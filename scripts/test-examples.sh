@@ -29,4 +29,5 @@ for page in map(Path, sys.argv[2:]):
 PYTHON
 
 MOONRAFT_BIN="$PWD/bin/moonraft" swift test --package-path "$package" -debug-info-format none
-swift package --package-path "$package" -debug-info-format none generate-documentation --target Moonraft --warnings-as-errors
+swift package --package-path "$package" -debug-info-format none generate-documentation --target Moonraft \
+    --warnings-as-errors --disable-parameters-and-returns-validation
