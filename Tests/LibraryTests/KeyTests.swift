@@ -17,6 +17,10 @@ import Testing
             #expect(try await client.get(key).map { [$0.version, $0.createRevision.rawValue] } == [2, first.rawValue])
             try await client.put("settings", json: Settings())
             #expect(try await client.get("settings", as: Settings.self) == Settings())
+            let error = await expectFailure(.undecodable) { try await client.get("settings", as: Int.self) }
+            #expect(error?.localizedDescription.contains("the value of settings is no Int") == true)
+            try await client.put("brief", "", ttl: .seconds(600))
+            #expect(try await client.get("brief")?.lease != nil)
             #expect(try await [client.delete(key), client.delete(key)] == [true, false])
             #expect(try await client.get(key) == nil)
             await expectFailure(.futureRevision) { try await client.get(key, at: Revision(99)) }

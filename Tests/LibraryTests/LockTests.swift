@@ -140,6 +140,19 @@ import Testing
         }
     }
 
+    @Test func aBodyRunsOnTheCallersActor() async throws {
+        actor Counter {
+            var count = 0
+
+            func add(_ client: MoonraftClient) async throws { try await client.withLock("job") { _ in count += 1 } }
+        }
+        try await withCluster(.moonraft()) { _, client in
+            let counter = Counter()
+            try await counter.add(client)
+            #expect(await counter.count == 1)
+        }
+    }
+
     @Test func aCancelledServiceGroupReleasesItsLocks() async throws {
         struct Holder: Service {
             let client: MoonraftClient

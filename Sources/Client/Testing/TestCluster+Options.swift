@@ -41,6 +41,9 @@ extension TestCluster {
             var text = ""
             for plugin in plugins {
                 let source = URL(filePath: plugin.directory).resolvingSymlinksInPath()
+                guard files.fileExists(atPath: source.path + "/plugin.toml") else {
+                    throw TestClusterError("there is no plugin in \(source.path)")
+                }
                 let copy = "\(directory)/plugins/\(source.lastPathComponent)"
                 if !files.fileExists(atPath: copy) { try files.copyItem(atPath: source.path, toPath: copy) }
                 text += "[[plugin]]\nname = \"\(source.lastPathComponent)\"\n\(plugin.binding)\n"
@@ -91,7 +94,7 @@ extension TestCluster {
 
         /// - Parameters:
         ///   - directory: has the plugin's `plugin.toml`. Its last part is the name of the plugin.
-        ///   - binding: the rest of its `[[plugin]]` table, such as `[plugin.config]` and the lines below.
+        ///   - binding: the TOML after the lines `[[plugin]]` and `name = …`, such as `[plugin.config]` and its keys.
         public init(directory: String, binding: String = "") {
             self.directory = directory
             self.binding = binding

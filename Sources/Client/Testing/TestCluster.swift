@@ -120,3 +120,8 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 
     init(_ description: String) { self.description = description }
 }
+
+extension TestClusterError: LocalizedError {
+    /// The same as the description.
+    public var errorDescription: String? { description }
+}

@@ -123,7 +123,8 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         if origin == .sent, let rejection = PolicyRejection(message, status: code, requestID: requestID) {
             return rejection
         }
-        var error = MoonraftError(publicCode(isWrite: isWrite), cause.map { "\(message) (\($0))" } ?? message)
+        let text = code == .deadlineExceeded && !isServerMessage ? "the request has timed out" : message
+        var error = MoonraftError(publicCode(isWrite: isWrite), cause.map { "\(text) (\($0))" } ?? text)
         error.status = origin == .sent && (kind != .interrupted || isServerMessage) ? code : nil
         (error.requestID, error.callError) = (requestID, self)
         return error

@@ -1,3 +1,9 @@
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
 /// Why a request or a recipe failed.
 ///
 /// The client throws two other errors: ``PolicyRejection`` if a plugin rejects a request, and `CancellationError` if the
@@ -42,6 +48,8 @@ public struct MoonraftError: Error, Sendable, CustomStringConvertible {
         public static let lockUnavailable = Code("lockUnavailable")
         /// Other writers changed the keys of a transaction in each of its attempts.
         public static let conflict = Code("conflict")
+        /// The value of a key is not the JSON of the type that was asked for.
+        public static let undecodable = Code("undecodable")
         /// The server does not have this call. etcd has no plugins and no procedures.
         public static let unsupported = Code("unsupported")
         /// The client was closed, or the scope of a sequence has ended.
@@ -77,4 +85,9 @@ public struct MoonraftError: Error, Sendable, CustomStringConvertible {
 
     /// Whether the cluster may serve the same request later.
     var isTransient: Bool { code == .unavailable || code == .outcomeUnknown || code == .tls }
+}
+
+extension MoonraftError: LocalizedError {
+    /// The same as the description.
+    public var errorDescription: String? { description }
 }

@@ -1,3 +1,9 @@
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
 /// A plugin of Moonraft rejected the request, which had no effect.
 ///
 /// An `authz` hook does not reveal its reason, so its denial is a ``MoonraftError`` with the code `permissionDenied`.
@@ -26,4 +32,9 @@ public struct PolicyRejection: Error, Sendable, Hashable, CustomStringConvertibl
     public var description: String {
         "plugin \(plugin): \(message)" + (requestID.map { " [id \($0)]" } ?? "")
     }
+}
+
+extension PolicyRejection: LocalizedError {
+    /// The same as the description.
+    public var errorDescription: String? { description }
 }

@@ -14,7 +14,7 @@ extension MoonraftClient {
 
     /// Reads one key whose value is JSON; nil if it does not exist.
     public func get<Decoded: Decodable>(_ key: Key, as type: Decoded.Type) async throws -> Decoded? {
-        try await get(key)?.value.decode(type)
+        try await get(key)?.value.decode(type, of: key)
     }
 
     /// The number of keys in a range.
@@ -61,6 +61,12 @@ extension MoonraftClient {
     @discardableResult
     public func put(_ key: Key, json value: some Encodable, lease: LeaseID? = nil) async throws -> Revision {
         try await put(key, .json(value), lease: lease)
+    }
+
+    /// Sets the value of a key, which is deleted after `ttl`. Each call grants a lease.
+    @discardableResult
+    public func put(_ key: Key, _ value: Value, ttl: Duration) async throws -> Revision {
+        try await put(key, value, lease: leases.grant(ttl: ttl))
     }
 
     /// Creates a key. Returns false, and changes nothing, if it exists.

@@ -28,6 +28,13 @@ public struct Value: Sendable, Hashable, ExpressibleByStringInterpolation, Custo
         try JSONDecoder().decode(type, from: bytes)
     }
 
+    /// The same, with an error that names the key.
+    func decode<Decoded: Decodable>(_ type: Decoded.Type, of key: Key) throws -> Decoded {
+        do { return try decode(type) } catch {
+            throw MoonraftError(.undecodable, "the value of \(key) is no \(type): \(error)")
+        }
+    }
+
     /// The value as text; nil if it is not UTF-8.
     public var string: String? { String(validating: bytes, as: UTF8.self) }
 

@@ -24,7 +24,7 @@ public final class AtomicTransaction {
     public nonisolated(nonsending) func get<Decoded: Decodable>(_ key: Key, as type: Decoded.Type) async throws
         -> Decoded?
     {
-        try await get(key)?.decode(type)
+        try await get(key)?.decode(type, of: key)
     }
 
     /// - Parameter lease: with nil, a key that this transaction has read keeps its lease.
@@ -95,7 +95,7 @@ extension MoonraftClient {
         _ change: (inout Content) throws -> Void
     ) async throws -> Content {
         try await atomically { transaction in
-            var content = try await transaction.get(key)?.decode() ?? initial
+            var content = try await transaction.get(key)?.decode(Content.self, of: key) ?? initial
             try change(&content)
             try transaction.put(key, json: content)
             return content

@@ -31,7 +31,7 @@ extension MoonraftClient {
     /// - Throws: `leaseLost` if the term ended before the body returned. Call it again to campaign again.
     public func withLeadership<Output: Sendable>(
         of election: Key, as value: Value, ttl: Duration = .seconds(10),
-        _ body: @escaping @Sendable (Leadership) async throws -> Output
+        @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Leadership) async throws -> Output
     ) async throws -> Output {
         try await WaitQueue(self, name: election, value: value).withTurn(ttl: ttl) {
             try await body(Leadership(client: self, lock: $0))

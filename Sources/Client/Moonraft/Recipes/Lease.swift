@@ -80,7 +80,8 @@ extension MoonraftClient {
     /// - Parameter ttl: how long the keys stay after this process has died. It is rounded up to whole seconds.
     /// - Throws: `leaseLost` if the lease was lost before the body returned, whatever the body returns or throws.
     public func withLease<Output: Sendable>(
-        ttl: Duration = .seconds(10), _ body: @escaping @Sendable (Lease) async throws -> Output
+        ttl: Duration = .seconds(10),
+        @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Lease) async throws -> Output
     ) async throws -> Output {
         let lease = try await grantLease(ttl)
         let end = OneShot<Void>()

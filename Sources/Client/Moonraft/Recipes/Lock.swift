@@ -28,7 +28,7 @@ extension MoonraftClient {
     ///   the body returned.
     public func withLock<Output: Sendable>(
         _ name: Key, ttl: Duration = .seconds(10), timeout: Duration? = nil,
-        _ body: @escaping @Sendable (Lock) async throws -> Output
+        @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Lock) async throws -> Output
     ) async throws -> Output {
         try await WaitQueue(self, name: name).withTurn(ttl: ttl, timeout: timeout, body)
     }

@@ -44,7 +44,7 @@ extension MoonraftClient {
     /// - Parameter ttl: how long the instance stays registered after this process has died.
     public func withRegistration<Output: Sendable>(
         of instance: ServiceInstance, in service: Key, ttl: Duration = .seconds(10),
-        _ body: @escaping @Sendable () async throws -> Output
+        @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable () async throws -> Output
     ) async throws -> Output {
         let key = service + "/\(instance.address)"
         let value = try Value.json(ServiceInstance.Record(address: instance.address, metadata: instance.metadata))

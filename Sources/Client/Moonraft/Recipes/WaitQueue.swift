@@ -74,7 +74,8 @@ package struct WaitQueue: Sendable {
             } by: {
                 guard let deadline else { return }
                 try await Task.sleep(until: deadline)
-                throw MoonraftError(.lockUnavailable, "somebody else holds \(name)")
+                let note = other.lease == nil ? ", which has no lease and may not belong to a lock" : ""
+                throw MoonraftError(.lockUnavailable, "\(name) is taken: its queue has the key \(other.key)\(note)")
             }
         }
     }

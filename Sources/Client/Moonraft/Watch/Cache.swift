@@ -12,6 +12,11 @@ public final class Cache: Sendable {
 
         /// The value of a key; nil if it does not exist.
         public subscript(key: Key) -> Value? { keyValues[key]?.value }
+
+        /// Reads a value that is JSON; nil if the key does not exist.
+        public func get<Decoded: Decodable>(_ key: Key, as type: Decoded.Type) throws -> Decoded? {
+            try self[key]?.decode(type, of: key)
+        }
     }
 
     /// The current snapshot, and a new one after each change. A slow consumer gets only the newest. The sequence never

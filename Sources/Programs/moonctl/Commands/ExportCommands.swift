@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import FoundationEssentials
+import Glibc
 import Moonraft
 
 /// One line of an export. Text stays readable, and other bytes are Base64.
@@ -46,6 +47,9 @@ struct ExportCommand: ClientCommand {
 
     func run() async throws(CommandError) {
         let session = try Session(self, printing: nil)
+        guard [.simple, .json, .readableJSON].contains(session.options.format) else {
+            throw CommandError(.badFeature, "export prints only JSON Lines")
+        }
         let prefix = Key(bytes: Data(prefix.bytes))
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -120,10 +124,15 @@ struct ImportCommand: ClientCommand {
     private func read() throws(CommandError) -> [UInt8] {
         var input = StandardInput()
         guard let file, file != "-" else { return input.rest() }
-        guard let data = FileManager.default.contents(atPath: file) else {
-            throw CommandError(.error, "cannot read \(file)")
+        guard let stream = fopen(file, "re") else {
+            throw CommandError(.error, "cannot read \(file): \(String(cString: strerror(errno)))")
         }
-        return Array(data)
+        defer { fclose(stream) }
+        let bytes = ChildProcess.readAll(stream)
+        if ferror(stream) != 0 {
+            throw CommandError(.error, "cannot read \(file): \(String(cString: strerror(errno)))")
+        }
+        return bytes
     }
 
     /// Reads all lines, so that a damaged export writes nothing.
