@@ -88,7 +88,7 @@ let package = Package(
         .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftMVCC",
-            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", deque],
+            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", deque, heap],
             path: "Sources/Core/MVCC",
             swiftSettings: hotPathSettings),
         .target(

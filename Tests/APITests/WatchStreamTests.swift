@@ -182,8 +182,11 @@ private typealias Response = Etcdserverpb_WatchResponse
             #expect(slow.key == Array("k".utf8) && slow.rangeEnd == Array("l".utf8))
             try call.read(true)
             let expected = Array(2...last) + [last + 1, last + 3]
-            let events = try expected.flatMap { _ in try call.take(Response.self).events }
-            #expect(events.map(\.kv.modRevision) == expected)
+            var revisions: [Int64] = []
+            while revisions.count < expected.count {
+                revisions += try call.take(Response.self).events.map(\.kv.modRevision)
+            }
+            #expect(revisions == expected)
             #expect(eventually { (try? served.statistics().slowWatchers) == 0 })
             try call.request(progress)
             #expect(try call.take(Response.self) == .with { ($0.header, $0.watchID) = (served.header(last + 3), -1) })

@@ -45,7 +45,7 @@ private final class TestThread: @unchecked Sendable {
     @Test func everyReadAddsUpWhileTheWriterMovesOn() throws {
         var configuration = MVCCConfiguration()
         configuration.rangeChunkKeys = 16
-        configuration.pinnedReaders = 3
+        configuration.obsoleteRecords = 30
         configuration.recentRecordBytes = 20_000
         let store = MVCCStore(configuration: configuration)
         let records = InMemoryRecords()

@@ -42,7 +42,7 @@ private struct RandomRun {
         var configuration = MVCCConfiguration()
         configuration.rangeChunkKeys = [1, 2, 5, 1_000].randomElement(using: &random) ?? 1
         configuration.rangeChunkBytes = [1, 100, 1 << 20].randomElement(using: &random) ?? 1
-        configuration.pinnedReaders = Int.random(in: 0...2, using: &random)
+        configuration.obsoleteRecords = Int.random(in: 1...50, using: &random)
         configuration.recordChunkBytes = 256
         configuration.maximumRecordChunkBytes = 512
         configuration.recentRecordBytes = [0, 4_000, 1 << 20].randomElement(using: &random) ?? 0
@@ -204,6 +204,23 @@ private struct RandomRun {
             response = Self.response(error)
         }
         #expect(response == model.range(query), "seed \(seed): \(query)")
+        #expect(rangeInParts(query) == response, "seed \(seed): in parts, \(query)")
+    }
+
+    /// The length that a cursor announces must be that of its parts.
+    private mutating func rangeInParts(_ query: ModelQuery) -> ModelResponse {
+        do throws(MVCCError) {
+            let cursor = try query.with { built throws(MVCCError) in try RangeCursor(built, in: store) }
+            var writer = ByteWriter()
+            try cursor.read(upTo: Int.random(in: 0...100, using: &random), reader: reader, into: &writer)
+            let (rest, result) = try cursor.measure(reader: reader, verifiesRecords: Bool.random(using: &random))
+            let length = writer.count + rest
+            while !cursor.isAtEnd { try cursor.read(upTo: writer.count + 50, reader: reader, into: &writer) }
+            #expect(writer.count == length, "seed \(seed): \(query)")
+            return .response(pairs(writer.bytes), result)
+        } catch {
+            return Self.response(error)
+        }
     }
 
     mutating func rangeInside() throws {
@@ -342,7 +359,7 @@ private struct RandomRun {
         deletes = []
         var attached: [(Bytes, Int64)] = []
         var contents = try StoreContents(of: reader, configuration: store.configuration)
-        if !afterCrash {
+        if !afterCrash && !store.hasObsoleteRecords {
             var loader = IndexLoader(configuration: store.configuration)
             store.writeIndex(blockBytes: 256) { must(loader.add($0)) }
             #expect(loader.contents.recordCount == contents.recordCount, "seed \(seed)")

@@ -70,12 +70,22 @@ import Testing
         #expect(try store.hash(revision: 0, reader: records.reader()).hashRevision == 6)
     }
 
-    @Test func aReadHoldsBackOnlyACompactionAboveItsRevision() throws {
-        let pins = ReaderPins(count: 1)
-        let place = try #require(pins.pin(5))
-        #expect(pins.pin(1) == nil && pins.holdsBelow(6) && !pins.holdsBelow(5))
-        pins.unpin(place)
-        #expect(!pins.holdsBelow(6) && pins.pin(1) == place)
+    @Test func aRevisionStaysPinnedUntilItsLastReadEnds() {
+        let pins = ReaderPins()
+        for revision: Int64 in [5, 5, 7] { pins.pin(revision) }
+        pins.unpin(5)
+        #expect(pins.oldest == 5)
+        pins.unpin(5)
+        #expect(pins.oldest == 7)
+    }
+
+    @Test func rareWritesDoNotFillTheMemoryForRecentRecords() {
+        let store = MVCCStore()
+        for _ in 0..<200 {
+            store.transact(records) { $0.put(bytes("a"), bytes("v")) }
+            store.flush(records)
+        }
+        #expect(store.statistics.recordMemoryBytes < 400 << 10)
     }
 
     @Test func keysVersionsAndUncommittedBytesAreCounted() throws {

@@ -167,16 +167,68 @@ import Testing
     @Test func compactionWaitsForAReadThatBeganBeforeIt() throws {
         put("k", "1")
         put("k", "2")
-        let pin = try #require(store.pins.pin(2))
+        store.pins.pin(2)
         try store.compact(to: 3)
         #expect(store.compactionStep(maxKeys: 10) == [])
         #expect(store.scheduledCompactRevision == 3)
-        store.pins.unpin(pin)
+        store.pins.unpin(2)
         // A read at the compaction revision itself does not delay compaction.
-        let later = try #require(store.pins.pin(3))
+        store.pins.pin(3)
         #expect(store.compactionStep(maxKeys: 10) == [Revision(main: 2, sub: 0)])
         #expect(store.compactionStep(maxKeys: 10) == nil)
-        store.pins.unpin(later)
+        store.pins.unpin(3)
+    }
+
+    @Test func slowReadsInARowDoNotStopCompaction() throws {
+        for number in 0..<4 { put("k", "\(number)") }
+        store.pins.pin(3)
+        try store.compact(to: 4)
+        store.pins.pin(4)
+        try store.compact(to: 5)
+        #expect(store.compactionStep(maxKeys: 10) == [Revision(main: 2, sub: 0)])
+        #expect(!store.compactionScans)
+        store.pins.unpin(3)
+        #expect(store.compactionStep(maxKeys: 10) == [Revision(main: 3, sub: 0)])
+        #expect(store.finishedCompactRevision == -1)
+    }
+
+    /// In the order of the keys, a compaction of 200,000 keys wrote 900 MiB.
+    @Test func compactionDeletesInTheOrderOfTheDatabase() throws {
+        for number in 0..<500 { put("k\(number * 7919 % 500)", "1") }
+        store.transact(records) { $0.delete(bytes("k"), bytes("l")) }
+        put("last", "1")
+        try store.compact(to: store.currentRevision)
+        var steps: [[Revision]] = []
+        while let removed = store.compactionStep(maxKeys: 10) { if !removed.isEmpty { steps.append(removed) } }
+        #expect(Array(steps.joined()) == steps.joined().sorted())
+        #expect(steps.map(\.count) == [160, 160, 160, 160, 160, 160, 40], "neighbours are cheap, so a step takes more")
+    }
+
+    @Test func aStepDeletesOnlyAsManyScatteredRecordsAsTheLimitSays() throws {
+        for number in 0..<25 { for key in ["kept\(number)", "rewritten"] { put(key, "1") } }
+        try store.compact(to: store.currentRevision)
+        var counts: [Int] = []
+        while let removed = store.compactionStep(maxKeys: 10) { if !removed.isEmpty { counts.append(removed.count) } }
+        #expect(counts == [10, 10, 4])
+    }
+
+    @Test func aCursorKeepsItsRevisionThroughWritesAndACompaction() throws {
+        for key in ["a", "b", "c"] { put(key, "old") }
+        var cursor: RangeCursor? = try bytes("a").withUnsafeBytes { key in
+            try bytes("z").withUnsafeBytes { try RangeCursor(RangeQuery(key: key, rangeEnd: $0), in: store) }
+        }
+        var writer = ByteWriter()
+        try cursor?.read(upTo: 1, reader: reader, into: &writer)
+        put("b", "new")
+        delete("c")
+        put("d", "new")
+        try store.compact(to: store.currentRevision)
+        for _ in 0..<5 { store.flush(records, deleting: store.compactionStep(maxKeys: 10) ?? []) }
+        try cursor?.read(upTo: .max, reader: reader, into: &writer)
+        #expect(pairs(writer.bytes).map(\.mod) == [2, 3, 4])
+        cursor = nil
+        store.finishCompaction(records)
+        #expect(records.records.map(\.revision.main) == [2, 5, 7])
     }
 
     @Test func aHigherCompactionReplacesOneUnderWay() throws {

@@ -167,6 +167,12 @@ private final class Witness: ResponseWaiter {
         #expect(tokens.count == 0)
     }
 
+    @Test func expiredTokensThatNobodyUsesAgainAreRemoved() {
+        let tokens = SessionTokens(lifetimeNanoseconds: 80)
+        for time in UInt64(0)..<1000 { tokens.add("\(time)", user: "u", now: time) }
+        #expect((80...90).contains(tokens.count))
+    }
+
     @Test func signingOutEndsTheSessionsOfOneUser() {
         let tokens = SessionTokens(lifetimeNanoseconds: 10)
         for (token, user) in [("t", "u"), ("s", "u"), ("r", "v")] as [(String, AuthName)] {
@@ -179,9 +185,11 @@ private final class Witness: ResponseWaiter {
 
     @Test func aFullTableForgetsWhatWouldEndFirst() {
         let tokens = SessionTokens(lifetimeNanoseconds: 1_000_000)
-        for number in 0...SessionTokens.maximumCount { tokens.add("\(number)", user: "u", now: UInt64(number)) }
-        #expect(tokens.count <= SessionTokens.maximumCount)
+        for number in 0...ExpiringTokens<AuthName>.maximumCount {
+            tokens.add("\(number)", user: "u", now: UInt64(number))
+        }
+        #expect(tokens.count <= ExpiringTokens<AuthName>.maximumCount)
         #expect(tokens.user(of: Array("0".utf8), now: 70_000) == nil)
-        #expect(tokens.user(of: Array("\(SessionTokens.maximumCount)".utf8), now: 70_000) == "u")
+        #expect(tokens.user(of: Array("\(ExpiringTokens<AuthName>.maximumCount)".utf8), now: 70_000) == "u")
     }
 }

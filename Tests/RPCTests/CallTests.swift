@@ -101,7 +101,7 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let result = client.unary(TestMethod.never.path, [1], timeout: .milliseconds(40))
+        let result = client.unary(TestMethod.never.path, [1], timeout: .seconds(2))
         #expect(throws: RPCStatus.deadlineExceeded) { try result.get() }
         #expect(server.journal.waitFor("closed"))
     }

@@ -92,8 +92,8 @@ import Testing
             commits.append(underWay?.deletedRevisions.count ?? 0)
         }
         #expect(commits.reduce(0, +) == 500)
-        // A step examines at least one leaf of the index, which has up to 64 keys.
-        #expect(commits.allSatisfy { $0 < 10 + 64 }, "\(commits)")
+        // A step deletes up to 16 neighbours for each record of the limit.
+        #expect(commits.allSatisfy { $0 <= 10 * 16 }, "\(commits)")
     }
 
     @Test func aNewClusterHasItsVersionBeforeTheFirstTick() throws {

@@ -122,8 +122,8 @@ import Testing
             let asked = try cluster.propose(Command.compact(revision: 601, physical: true), by: 1)
             return try #require(try cluster.ticks { asked.wasApplied })
         }
-        let steps = try ticksNeeded(pause: 100)
-        #expect(try steps > 1 && ticksNeeded(pause: 300) == 3 * (steps - 1) + 1)
+        // The records are deleted in two steps. The scan of the index before them does not pause.
+        #expect(try ticksNeeded(pause: 1000) - ticksNeeded(pause: 100) == 9)
     }
 
     @Test func aCompactionGoesOnAfterACrash() throws {

@@ -19,12 +19,12 @@ import Testing
 
     @Test func instructionEqualsTables() {
         var state: UInt64 = 1
-        let bytes = (0..<4096).map { _ -> UInt8 in
+        let bytes = (0..<20_000).map { _ -> UInt8 in
             state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             return UInt8(truncatingIfNeeded: state >> 33)
         }
         for start in 0..<17 {
-            for length in Array(0..<70) + [255, 256, 1000, 4000] {
+            for length in Array(0..<150) + [255, 256, 1000, 4000, 6143, 6144, 6145, 6240, 19_000] {
                 bytes.withUnsafeBytes { raw in
                     let part = UnsafeRawBufferPointer(rebasing: raw[start..<start + length])
                     let seed = UInt32(truncatingIfNeeded: start &* 0x9e37_79b9)

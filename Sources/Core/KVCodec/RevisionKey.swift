@@ -8,15 +8,15 @@
 /// ```
 ///
 /// The encoding is etcd's (server/storage/mvcc/revision.go), so buckets can be copied in both directions.
-package struct RevisionKey: Equatable, Sendable {
-    package static let byteCount = 17
-    package static let tombstoneByteCount = 18
+@usableFromInline package struct RevisionKey: Equatable, Sendable {
+    @inlinable package static var byteCount: Int { 17 }
+    @inlinable package static var tombstoneByteCount: Int { 18 }
 
-    package let main: Int64
-    package let sub: Int64
-    package let isTombstone: Bool
+    @usableFromInline package let main: Int64
+    @usableFromInline package let sub: Int64
+    @usableFromInline package let isTombstone: Bool
 
-    package init(main: Int64, sub: Int64, isTombstone: Bool = false) {
+    @inlinable package init(main: Int64, sub: Int64, isTombstone: Bool = false) {
         self.main = main
         self.sub = sub
         self.isTombstone = isTombstone
@@ -45,7 +45,7 @@ package struct RevisionKey: Equatable, Sendable {
     }
 
     /// Calls `body` with the 17 or 18 bytes of the key. They are on the stack.
-    package func withBytes<Result, Failure: Error>(
+    @inlinable package func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {
         var words: (UInt64, UInt64, UInt64) = (0, 0, 0)

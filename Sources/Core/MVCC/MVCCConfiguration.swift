@@ -4,9 +4,8 @@ package struct MVCCConfiguration: Sendable {
     package var rangeChunkKeys = 1_000
     /// The maximum number of record bytes copied per hold of the read lock.
     package var rangeChunkBytes = 1 << 20
-    /// The maximum number of long reads that can be between two chunks at the same time. A further read keeps the read
-    /// lock until it is done. That is correct, but blocks writers for longer.
-    package var pinnedReaders = 64
+    /// A compaction collects about this many revisions, of 16 bytes each, before it deletes their records.
+    package var obsoleteRecords = 2_000_000
     /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.
     package var recordChunkBytes = 16 << 10
     package var maximumRecordChunkBytes = 256 << 10

@@ -1,9 +1,11 @@
 // Compaction. It takes effect logically at once. The records are deleted in small steps, so no apply batch waits
 // long.
 
+import HeapModule
+
 extension MVCCStore {
     /// Makes `revision` the compaction revision: reads below it are rejected from now on. Starts the physical
-    /// compaction. If one is already running, it restarts with the higher revision.
+    /// compaction. If one is already running, it goes on to the higher revision.
     ///
     /// - Throws: `.compacted` when `revision` is not above the last one; `.futureRevision`.
     package func compact(to revision: Int64) throws(MVCCError) {
@@ -13,7 +15,6 @@ extension MVCCStore {
             if revision > currentRevision { throw .futureRevision(current: currentRevision) }
             publishedCompactRevision.store(revision, ordering: .releasing)
             compaction.target = revision
-            compaction.cursor = []
         }
     }
 
@@ -24,38 +25,53 @@ extension MVCCStore {
     /// finished once the deletes returned by the steps are committed. Replica thread.
     package var finishedCompactRevision: Int64 { compaction.finished }
 
-    /// Runs the next step of the physical compaction. It examines about `maxKeys` keys and older versions (leaves
-    /// without work count, too), but at least one leaf or `KeyIndex.versionsPerStep` of its versions.
+    /// Whether a compaction has removed versions from the index whose records it has not returned yet. Replica thread.
+    package var hasObsoleteRecords: Bool { !compaction.obsolete.isEmpty }
+
+    /// Whether the next step only works in memory, so it need not leave time to the disk. Replica thread.
+    package var compactionScans: Bool {
+        guard let target = compaction.target, !compaction.isDeleting else { return false }
+        return compaction.scan != nil || min(target, pins.oldest) > compaction.scanned
+    }
+
+    /// Runs the next step of the physical compaction. A step of the scan examines about `maxKeys` keys and older
+    /// versions (leaves without work count, too), but at least one leaf or `KeyIndex.versionsPerStep` of its versions.
+    /// A step of the deletion returns at most `maxKeys` runs of neighbouring records.
     ///
     /// Commit the deletes of the returned revisions in the given order. Do this after, or in the same backend
     /// transaction as, everything that `freezePending` returns next, because a record may not be committed yet.
     /// Older versions of a key come before newer ones. A crash between two backend transactions therefore never
     /// leaves a deleted key without its tombstone.
     ///
-    /// - Returns: the revisions whose records must be deleted. May be empty, for example during a read that began
-    ///   before the compaction. Nil when there is nothing left to do.
+    /// - Returns: the revisions whose records must be deleted. It is empty during the scan, and while the scan waits
+    ///   for a read that began before the compaction. Nil when there is nothing left to do.
     package func compactionStep(maxKeys: Int) -> [Revision]? {
         guard let target = compaction.target else { return nil }
-        if pins.holdsBelow(target) { return [] }
-        return writing {
-            // Reads take pins under the read lock, so from here on no new pin can be below the target.
-            if pins.holdsBelow(target) { return [] }
-            var removed: [Revision] = []
-            var visited = 0
-            repeat {
-                let (seen, next) = index.compactLeaf(
-                    at: compaction.cursor, revision: target,
-                    maximumLeaves: max(1, maxKeys &- visited), removed: &removed)
-                visited &+= max(1, seen)
-                guard let next else {
-                    compaction.finished = target
-                    compaction.target = nil
-                    compaction.cursor = []
-                    break
-                }
-                compaction.cursor = next
-            } while visited < maxKeys
-            return removed
+        if compactionScans { writing { scanIndex(for: target, maxKeys: maxKeys) } }
+        guard compaction.isDeleting else { return [] }
+        let deleted = compaction.takeObsolete(maximumRuns: maxKeys)
+        if compaction.scanned == target && compaction.obsolete.isEmpty {
+            compaction = CompactionState(finished: target)
         }
+        return deleted
+    }
+
+    private func scanIndex(for target: Int64, maxKeys: Int) {
+        // Reads take pins under the read lock, so from here on no new pin can be below the target. The scan goes as far
+        // as the reads allow. If it waited for all of them, slow reads in a row could stop it forever.
+        let revision = compaction.scan?.revision ?? min(target, pins.oldest)
+        var cursor: [UInt8]? = compaction.scan?.cursor ?? []
+        var removed: [Revision] = []
+        var visited = 0
+        while let key = cursor, visited < maxKeys {
+            let (seen, next) = index.compactLeaf(
+                at: key, revision: revision, maximumLeaves: maxKeys &- visited, removed: &removed)
+            visited &+= max(1, seen)
+            cursor = next
+        }
+        for version in removed { compaction.obsolete.insert(version) }
+        compaction.scan = cursor.map { (revision, $0) }
+        if cursor == nil { compaction.scanned = revision }
+        compaction.isDeleting = cursor == nil || compaction.obsolete.count >= configuration.obsoleteRecords
     }
 }

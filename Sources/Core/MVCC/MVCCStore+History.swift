@@ -35,12 +35,13 @@ extension MVCCStore {
     ///
     /// `from` may equal the compaction revision: as in etcd, the events of that revision are complete.
     ///
+    /// - Parameter keys: selects the events by their keys. The others count towards the limits, but cost little.
     /// - Returns: the first revision that was not delivered; `through + 1` when all were.
     /// - Throws: `.compacted` when `from` is below the compaction revision or the store was restored in the
     ///   meantime; `.corruptRecord`.
     package func history(
         from: Int64, through: Int64, maxEvents: Int, maxBytes: Int, reader: RecordReader,
-        _ body: (EventBatch) -> Void
+        keys: (UnsafeRawBufferPointer) -> Bool = { _ in true }, _ body: (EventBatch) -> Void
     ) throws(MVCCError) -> Int64 {
         var read = HistoryRead(
             next: from, through: through, eventsLeft: max(1, maxEvents), bytesLeft: max(1, maxBytes))
@@ -54,7 +55,7 @@ extension MVCCStore {
                 if from < compacted { throw .compacted(compactRevision: compacted) }
                 read.through = min(through, currentRevision)
             }
-            let finished = try read.step(self, &session, &batches)
+            let finished = try read.step(self, &session, keys, &batches)
             return finished ? .finished : .more(pinning: from)
         }
         for batch in batches { body(batch) }
@@ -73,7 +74,8 @@ struct HistoryRead {
     /// Builds batches of complete revisions. Returns true at the end of the range, or when the limit of events or
     /// bytes is reached.
     mutating func step(
-        _ store: MVCCStore, _ session: inout ReaderSession, _ batches: inout [EventBatch]
+        _ store: MVCCStore, _ session: inout ReaderSession, _ keys: (UnsafeRawBufferPointer) -> Bool,
+        _ batches: inout [EventBatch]
     ) throws(MVCCError) -> Bool {
         if next > through { return true }
         var changes: [Change] = []
@@ -105,11 +107,16 @@ struct HistoryRead {
                 main = revision.main
             }
             seen &+= 1
-            guard let change = Self.change(revision, isTombstone, record, store) else {
+            guard let view = try? KeyValueView(record) else {
                 failure = revision
                 return false
             }
-            changes.append(change)
+            if keys(view.key) {
+                changes.append(Self.change(revision, isTombstone, record, view, store))
+            } else {
+                eventsLeft &-= 1
+                bytesLeft &-= record.count
+            }
             return true
         }
         if let failure {
@@ -128,9 +135,8 @@ struct HistoryRead {
 
     private static func change(
         _ revision: Revision, _ isTombstone: Bool, _ record: UnsafeRawBufferPointer,
-        _ store: MVCCStore
-    ) -> Change? {
-        guard let view = try? KeyValueView(record) else { return nil }
+        _ view: KeyValueView, _ store: MVCCStore
+    ) -> Change {
         var previous: Revision?
         // Below the compaction revision the result would depend on the progress of the physical compaction, so
         // report no previous version.

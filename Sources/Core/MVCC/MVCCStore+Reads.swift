@@ -17,7 +17,7 @@ extension MVCCStore {
         _ step: (inout ReaderSession) throws(MVCCError) -> ChunkOutcome
     ) throws(MVCCError) {
         var session = ReaderSession(reader)
-        var pin: Int?
+        var pin: Int64?
         lock.lockForReading()
         defer {
             session.close()
@@ -26,9 +26,10 @@ extension MVCCStore {
         }
         let startEpoch = epoch
         while case .more(let revision) = try step(&session) {
-            if pin == nil { pin = pins.pin(revision) }
-            // No free pin: keep the lock.
-            if pin == nil { continue }
+            if pin == nil {
+                pins.pin(revision)
+                pin = revision
+            }
             session.close()
             lock.unlock()
             lock.lockForReading()
@@ -43,25 +44,37 @@ extension MVCCStore {
     package func range(
         _ query: RangeQuery, reader: RecordReader, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult {
+        guard let result = try range(query, maximumChunks: .max, reader: reader, into: &writer) else {
+            preconditionFailure("an unbounded range did not finish")
+        }
+        return result
+    }
+
+    /// The same for a thread that has little time.
+    ///
+    /// - Returns: nil if the range needs more than `maximumChunks` holds of the lock. `writer` then holds a part of it.
+    package func range(
+        _ query: RangeQuery, maximumChunks: Int, reader: RecordReader, into writer: inout ByteWriter
+    ) throws(MVCCError) -> RangeResult? {
         if query.isLookup { return try lookUp(query.key, reader: reader, into: &writer) }
         var read: RangeRead?
+        var result: RangeResult?
+        var chunks = 0
         try inChunks(reader) { (session: inout ReaderSession) throws(MVCCError) -> ChunkOutcome in
-            let current = currentRevision
-            if read == nil {
-                if isSealed { throw .sealed }
-                let revision = try readRevision(query.revision, current: current)
-                read = RangeRead(query, revision: revision, current: current)
-            }
-            guard let revision = read?.revision,
-                let finished = try read?.step(
-                    self, current: current, &session, &writer,
-                    maximumKeys: configuration.rangeChunkKeys,
-                    maximumBytes: configuration.rangeChunkBytes)
-            else { return .finished }
-            return finished ? .finished : .more(pinning: revision)
+            var resumed = if let read = read.take() { read } else { try beginRange(query) }
+            chunks &+= 1
+            if try resumed.step(self, &session, &writer) { result = resumed.result }
+            read = resumed
+            return result != nil || chunks == maximumChunks ? .finished : .more(pinning: resumed.revision)
         }
-        guard let read else { preconditionFailure("a range that never began") }
-        return read.result
+        return result
+    }
+
+    /// The caller must hold the lock.
+    func beginRange(_ query: RangeQuery) throws(MVCCError) -> RangeRead {
+        if isSealed { throw .sealed }
+        let current = currentRevision
+        return RangeRead(query, revision: try readRevision(query.revision, current: current), current: current)
     }
 
     /// The most common read. It needs one search in the index, and neither a count nor chunks.

@@ -1,4 +1,3 @@
-import CMoonraftSupport
 import MoonraftKVCodec
 
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
@@ -25,9 +24,6 @@ package struct StoreContents: @unchecked Sendable {
         defer { reader.end() }
         var failure: Revision?
         try reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
-            // The database fills a page from its end, so the processor does not predict that the next page follows. A
-            // wrong guess does no harm: a prefetch never faults.
-            moonraft_prefetch(record.baseAddress?.advanced(by: 4_096), min(record.count, 512))
             guard let view = Self.decode(record, at: revision, isTombstone: isTombstone) else {
                 failure = revision
                 return false
@@ -88,8 +84,7 @@ extension MVCCStore {
             publishedCompactRevision.store(compacted, ordering: .releasing)
             publishedRevision.store(
                 max(contents.newest, lastRevision, compacted), ordering: .releasing)
-            compaction = CompactionState()
-            compaction.finished = finished
+            compaction = CompactionState(finished: finished)
             if scheduled > finished { compaction.target = scheduled }
             if contents.hasLeases { visitLeases(attached) }
         }

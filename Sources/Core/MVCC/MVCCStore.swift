@@ -13,7 +13,7 @@ import Synchronization
 @usableFromInline package final class MVCCStore: @unchecked Sendable {
     package let configuration: MVCCConfiguration
     let lock = StoreLock()
-    let pins: ReaderPins
+    let pins = ReaderPins()
     /// Guarded by `lock`.
     var index: KeyIndex
     /// Guarded by `lock`.
@@ -40,7 +40,6 @@ import Synchronization
 
     package init(configuration: MVCCConfiguration = MVCCConfiguration()) {
         self.configuration = configuration
-        pins = ReaderPins(count: configuration.pinnedReaders)
         index = KeyIndex(chunkBytes: configuration.indexChunkBytes)
         records = RecordBuffer(configuration)
     }

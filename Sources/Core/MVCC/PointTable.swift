@@ -2,10 +2,10 @@ import MoonraftKVCodec
 
 /// A hash table with open addressing and linear probing. Removing an element closes the gap, so there are no
 /// markers for deleted cells.
-struct PointTable<Watcher> {
+struct PointTable {
     private struct Cell {
         var hash: UInt64
-        var group: WatcherGroup<Watcher>?
+        var group: WatchedRange?
     }
 
     private var cells: [Cell]
@@ -49,16 +49,16 @@ struct PointTable<Watcher> {
         return position
     }
 
-    func find(_ key: UnsafeRawBufferPointer) -> WatcherGroup<Watcher>? {
+    func find(_ key: UnsafeRawBufferPointer) -> WatchedRange? {
         cells[cell(key, hash(key))].group
     }
 
-    mutating func findOrInsert(_ key: UnsafeRawBufferPointer) -> WatcherGroup<Watcher> {
+    mutating func findOrInsert(_ key: UnsafeRawBufferPointer, _ makeGroup: () -> WatchedRange) -> WatchedRange {
         if (count + 1) * 4 > cells.count * 3 { widen() }
         let hash = hash(key)
         let position = cell(key, hash)
         if let group = cells[position].group { return group }
-        let group = WatcherGroup<Watcher>(key, UnsafeRawBufferPointer(start: nil, count: 0))
+        let group = makeGroup()
         cells[position] = Cell(hash: hash, group: group)
         count += 1
         return group

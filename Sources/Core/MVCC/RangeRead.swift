@@ -11,6 +11,7 @@ struct RangeRead {
         var create: Int64
         var version: Int64
         var lease: Int64
+        var recordSize: Int
         /// The position in key order. It decides between equal elements.
         var ordinal: Int
         /// The key (for keys_only) and the value (for sorting by value) in `scratch`.
@@ -24,8 +25,8 @@ struct RangeRead {
     /// The revision to read.
     let revision: Int64
     private(set) var result: RangeResult
-    /// Number of keys in the range, if the index knew it at once.
-    private var knownCount: Int?
+    /// Number of keys in the range, if it is known. The read can then stop at its limit.
+    var knownCount: Int?
     private var counted = 0
     /// Number of keys written, or collected before filtering.
     private var taken = 0
@@ -37,11 +38,25 @@ struct RangeRead {
     private var scratch: [UInt8] = []
     private var written = 0
     private var failure: Revision?
+    /// If it is set, records whose size the index knows are not read. Their fields are only added up here.
+    var skippedBytes: Int?
 
     init(_ query: RangeQuery, revision: Int64, current: Int64) {
         self.query = query
         self.revision = revision
         result = RangeResult(count: 0, more: false, revision: current)
+    }
+
+    /// The approximate memory of the keys that have been collected for sorting.
+    var memoryBytes: Int { candidates.capacity * MemoryLayout<Candidate>.stride + scratch.capacity }
+
+    /// Reads one chunk of the store's usual size. The caller must hold the lock.
+    mutating func step(
+        _ store: MVCCStore, _ session: inout ReaderSession, _ writer: inout ByteWriter
+    ) throws(MVCCError) -> Bool {
+        try step(
+            store, current: store.currentRevision, &session, &writer,
+            maximumKeys: store.configuration.rangeChunkKeys, maximumBytes: store.configuration.rangeChunkBytes)
     }
 
     /// Continues the read. Returns true when the range is complete. `current` is the newest revision in the index.
@@ -97,10 +112,11 @@ struct RangeRead {
         startBytes = start
         var isFull: Bool { writer.count &- start >= query.maximumBytes }
         let isCounted = knownCount != nil
+        let reserves = !query.keysOnly && skippedBytes == nil
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
             isCurrent: isCurrent, maximumEntries: maximumKeys, expected: limit &- taken,
-            upcoming: { if !query.keysOnly { reserve($0, &writer, byteLimit) } }
+            upcoming: { if reserves { reserve($0, &writer, byteLimit) } }
         ) { place, version in
             counted &+= 1
             if taken < limit {
@@ -157,11 +173,18 @@ struct RangeRead {
             }
             return
         }
+        if skippedBytes != nil, version == place.entry.revision, skips(Int(place.entry.recordSize)) { return }
         guard let record = store.record(version, &session) else {
             failure = version
             return
         }
         writeRecord(record, version, &writer)
+    }
+
+    private mutating func skips(_ recordSize: Int) -> Bool {
+        guard let skipped = skippedBytes else { return false }
+        skippedBytes = skipped &+ dataFieldSize(recordSize)
+        return true
     }
 
     private mutating func writeRecord(
@@ -231,7 +254,7 @@ struct RangeRead {
         let entry = place.entry
         var candidate = Candidate(
             revision: version, create: entry.createMain, version: entry.version,
-            lease: entry.lease, ordinal: counted, key: 0..<0, value: 0..<0)
+            lease: entry.lease, recordSize: Int(entry.recordSize), ordinal: counted, key: 0..<0, value: 0..<0)
         let sortsByValue = query.sortTarget == SortTarget.value
         if sortsByValue || version != entry.revision {
             guard let record = store.record(version, &session),
@@ -243,6 +266,7 @@ struct RangeRead {
             candidate.create = view.createRevision
             candidate.version = view.version
             candidate.lease = view.lease
+            candidate.recordSize = record.count
             if sortsByValue && query.passesFilter(mod: version.main, create: candidate.create) {
                 candidate.value = keep(view.value)
             }
@@ -322,11 +346,12 @@ struct RangeRead {
             let candidate = candidates[written]
             if query.keysOnly {
                 writeKeyOnly(candidate, &writer)
-            } else if let record = store.record(candidate.revision, &session) {
+            } else if !skips(candidate.recordSize) {
+                guard let record = store.record(candidate.revision, &session) else {
+                    failure = candidate.revision
+                    return false
+                }
                 writer.message(2, record)
-            } else {
-                failure = candidate.revision
-                return false
             }
             written &+= 1
             keys &+= 1

@@ -2,12 +2,11 @@ import MoonraftKVCodec
 
 /// A treap ordered by begin, then end. Every node stores the greatest end in its subtree. A search for the ranges
 /// that contain a key therefore skips subtrees that end before it.
-struct RangeTree<Watcher> {
-    private typealias Group = WatcherGroup<Watcher>
+struct RangeTree {
     private static var none: Int { -1 }
 
     private struct Node {
-        var group: Unmanaged<Group>
+        var group: Unmanaged<WatchedRange>
         var begin: UnsafeRawBufferPointer
         var end: UnsafeRawBufferPointer
         var greatestEnd: UnsafeRawBufferPointer
@@ -19,7 +18,7 @@ struct RangeTree<Watcher> {
     private var nodes: [Node] = []
     private var free: [Int] = []
     /// Keeps the groups alive. Has the same positions as `nodes`.
-    private var owned: [Group?] = []
+    private var owned: [WatchedRange?] = []
     private var root = -1
     private var random: UInt64
     private(set) var count = 0
@@ -49,13 +48,13 @@ struct RangeTree<Watcher> {
         return order != 0 ? order : Self.compareEnds(end, nodes[node].end)
     }
 
-    func forEach(matching key: UnsafeRawBufferPointer, _ body: (WatcherGroup<Watcher>) -> Void) {
+    func forEach(matching key: UnsafeRawBufferPointer, _ body: (WatchedRange) -> Void) {
         nodes.withUnsafeBufferPointer { visit(root, $0, key, body) }
     }
 
     private func visit(
         _ node: Int, _ nodes: UnsafeBufferPointer<Node>, _ key: UnsafeRawBufferPointer,
-        _ body: (WatcherGroup<Watcher>) -> Void
+        _ body: (WatchedRange) -> Void
     ) {
         var node = node
         while node != Self.none, Self.isAbove(nodes[node].greatestEnd, key) {
@@ -69,26 +68,26 @@ struct RangeTree<Watcher> {
     }
 
     mutating func findOrInsert(
-        _ begin: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer
-    ) -> WatcherGroup<Watcher> {
+        _ begin: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer, _ makeGroup: () -> WatchedRange
+    ) -> WatchedRange {
         var node = root
         while node != Self.none {
             let order = compare(begin, end, node)
             if order == 0, let group = owned[node] { return group }
             node = order < 0 ? nodes[node].left : nodes[node].right
         }
-        let group = WatcherGroup<Watcher>(begin, end)
+        let group = makeGroup()
         let (low, high) = split(root, group.key, group.rangeEnd)
         root = merge(merge(low, make(group)), high)
         count += 1
         return group
     }
 
-    mutating func remove(_ group: WatcherGroup<Watcher>) {
+    mutating func remove(_ group: WatchedRange) {
         root = removing(group, from: root)
     }
 
-    private mutating func make(_ group: Group) -> Int {
+    private mutating func make(_ group: WatchedRange) -> Int {
         random &+= 0x9E37_79B9_7F4A_7C15
         var priority = random
         priority = (priority ^ (priority &>> 30)) &* 0xBF58_476D_1CE4_E5B9
@@ -149,7 +148,7 @@ struct RangeTree<Watcher> {
         return high
     }
 
-    private mutating func removing(_ group: Group, from node: Int) -> Int {
+    private mutating func removing(_ group: WatchedRange, from node: Int) -> Int {
         if node == Self.none { return node }
         let order = compare(group.key, group.rangeEnd, node)
         if order == 0 {

@@ -3,47 +3,21 @@
 
 import Synchronization
 
-/// A fixed number of slots for pinned revisions. Reads take pins under the read lock, and compaction checks them under
-/// the write lock. It therefore sees every pin that was taken before.
-final class ReaderPins: @unchecked Sendable {
-    private static let free = Int64.min
-    private let places: UnsafeMutablePointer<Atomic<Int64>>
-    private let count: Int
+/// Pinned revisions. Reads take pins under the read lock, and compaction checks them under the write lock. It therefore
+/// sees every pin that was taken before.
+final class ReaderPins: Sendable {
+    /// The number of reads for each revision.
+    private let counts = Mutex<[Int64: Int]>([:])
 
-    init(count: Int) {
-        self.count = max(0, count)
-        places = .allocate(capacity: max(1, self.count))
-        for place in 0..<self.count {
-            (places + place).initialize(to: Atomic<Int64>(Self.free))
+    func pin(_ revision: Int64) { counts.withLock { $0[revision, default: 0] += 1 } }
+
+    func unpin(_ revision: Int64) {
+        counts.withLock { counts in
+            guard let count = counts[revision] else { preconditionFailure("revision \(revision) is not pinned") }
+            counts[revision] = count > 1 ? count - 1 : nil
         }
     }
 
-    deinit {
-        places.deinitialize(count: count)
-        places.deallocate()
-    }
-
-    /// Takes a free slot; nil when there is none.
-    func pin(_ revision: Int64) -> Int? {
-        for place in 0..<count {
-            let (taken, _) = places[place].compareExchange(
-                expected: Self.free, desired: revision, ordering: .acquiringAndReleasing)
-            if taken { return place }
-        }
-        return nil
-    }
-
-    func unpin(_ place: Int) {
-        precondition(place >= 0 && place < count, "pin \(place) of \(count)")
-        places[place].store(Self.free, ordering: .releasing)
-    }
-
-    /// Whether a read is running that began before `revision` became the compaction revision.
-    func holdsBelow(_ revision: Int64) -> Bool {
-        for place in 0..<count {
-            let pinned = places[place].load(ordering: .acquiring)
-            if pinned != Self.free && pinned < revision { return true }
-        }
-        return false
-    }
+    /// The lowest pinned revision; `Int64.max` if there is none.
+    var oldest: Int64 { counts.withLock { $0.keys.min() ?? .max } }
 }

@@ -5,6 +5,10 @@ import DequeModule
 ///
 /// Together the runs contain every record from `oldestMain` on, in ascending order and without gaps.
 final class RecordBuffer {
+    /// Rare writes make a run each. Without this limit they would fill the memory for recent records over hours, and
+    /// lookups would search hundreds of runs.
+    private static let maxRecentRuns = 16
+
     private let configuration: MVCCConfiguration
     private(set) var active: PendingRecords
     /// Frozen runs that have not been released, oldest first.
@@ -103,7 +107,9 @@ final class RecordBuffer {
         frozen.removeFirst()
         recent.append(run)
         recentBytes += run.reservedBytes
-        while recentBytes > configuration.recentRecordBytes, let oldest = recent.first {
+        while recentBytes > configuration.recentRecordBytes || recent.count > Self.maxRecentRuns,
+            let oldest = recent.first
+        {
             recentBytes -= oldest.reservedBytes
             recent.removeFirst()
         }

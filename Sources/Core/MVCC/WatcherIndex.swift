@@ -7,15 +7,12 @@ package struct WatcherToken: Hashable, Sendable {
     fileprivate var generation: UInt32
 }
 
-/// All watchers of the same key or range.
-package final class WatcherGroup<Watcher> {
+/// The part of a group that the table and the tree need. They are not generic, because another module's generic code is
+/// not specialized, and would look its types up at every node.
+package class WatchedRange {
     /// The key and range end as the watchers gave them. This object owns the memory.
-    package var key: UnsafeRawBufferPointer { .init(start: memory, count: Int(keyLength)) }
-    package var rangeEnd: UnsafeRawBufferPointer { .init(start: memory + Int(keyLength), count: Int(endLength)) }
-    package fileprivate(set) var watchers: [Watcher] = []
-    /// Free for the user of the index, to find its own data about this group without a search.
-    package var mark = 0
-    fileprivate var slots: [UInt32] = []
+    package final var key: UnsafeRawBufferPointer { .init(start: memory, count: Int(keyLength)) }
+    package final var rangeEnd: UnsafeRawBufferPointer { .init(start: memory + Int(keyLength), count: Int(endLength)) }
     private let keyLength: UInt32
     private let endLength: UInt32
     private let memory: UnsafeMutableRawPointer
@@ -33,6 +30,14 @@ package final class WatcherGroup<Watcher> {
     deinit { memory.deallocate() }
 }
 
+/// All watchers of the same key or range.
+package final class WatcherGroup<Watcher>: WatchedRange {
+    package fileprivate(set) var watchers: [Watcher] = []
+    /// Free for the user of the index, to find its own data about this group without a search.
+    package var mark = 0
+    fileprivate var slots: [UInt32] = []
+}
+
 /// Watchers by key and range. Used by one thread. The order of the results depends only on the order of the calls.
 package final class WatcherIndex<Watcher> {
     package typealias Group = WatcherGroup<Watcher>
@@ -45,8 +50,8 @@ package final class WatcherIndex<Watcher> {
 
     private var slots: [Slot] = []
     private var freeSlots: [Int] = []
-    private var points: PointTable<Watcher>
-    private var ranges: RangeTree<Watcher>
+    private var points: PointTable
+    private var ranges: RangeTree
     /// Number of current watchers.
     package private(set) var watcherCount = 0
     /// Number of different keys and ranges that are watched.
@@ -66,9 +71,9 @@ package final class WatcherIndex<Watcher> {
     package func add(
         key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer, _ watcher: Watcher
     ) -> WatcherToken {
-        let group =
-            rangeEnd.isEmpty
-            ? points.findOrInsert(key) : ranges.findOrInsert(key, rangeEnd)
+        func make() -> WatchedRange { Group(key, rangeEnd) }
+        let range = rangeEnd.isEmpty ? points.findOrInsert(key, make) : ranges.findOrInsert(key, rangeEnd, make)
+        let group = unsafeDowncast(range, to: Group.self)
         let slot = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(Slot()) }
         slots[slot].group = group
@@ -108,13 +113,20 @@ package final class WatcherIndex<Watcher> {
         return slots[Int(token.slot)].group
     }
 
+    /// Whether anybody watches `key`.
+    package func matches(_ key: UnsafeRawBufferPointer) -> Bool {
+        var isWatched = false
+        forEachGroup(matching: key) { _ in isWatched = true }
+        return isWatched
+    }
+
     /// Visits the groups that match `key`: first the single key, then ranges by begin and end. `body` must not add
     /// or remove watchers.
     @inline(__always)
     package func forEachGroup(
         matching key: UnsafeRawBufferPointer, _ body: (Group) -> Void
     ) {
-        if points.count > 0, let group = points.find(key) { body(group) }
-        if ranges.count > 0 { ranges.forEach(matching: key, body) }
+        if points.count > 0, let group = points.find(key) { body(unsafeDowncast(group, to: Group.self)) }
+        if ranges.count > 0 { ranges.forEach(matching: key) { body(unsafeDowncast($0, to: Group.self)) } }
     }
 }

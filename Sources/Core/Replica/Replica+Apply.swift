@@ -114,7 +114,8 @@ extension Replica {
         switch result.effect {
         case .compactionStarted(let revision, _):
             backend.isCompacting = true
-            effects.hashCompaction = revision
+            // The hash reads the whole database, and is only compared with those of other members.
+            if machine.members.count > 1 { effects.hashCompaction = revision }
         case .leaseGranted: statistics.leasesGranted &+= 1
         case .leaseRevoked(_, let expired, _):
             statistics.leasesRevoked &+= 1

@@ -57,12 +57,12 @@ extension Replica {
     func advanceBackend(_ now: UInt64) {
         if awaitsSnapshot { return }
         if backend.isCompacting, now >= backend.nextCompactionStep, !hasBatchOfDeletions {
-            backend.nextCompactionStep =
-                now &+ configuration.compactionPauseMilliseconds &* 1_000_000
             statistics.compactionSteps += 1
             if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
                 backend.isCompacting = false
             }
+            let pause = machine.store.compactionScans ? 0 : configuration.compactionPauseMilliseconds
+            backend.nextCompactionStep = now &+ pause &* 1_000_000
         }
         guard !backend.isCommitting, effects.commit == nil,
             now >= backend.nextCommit || hasBatchOfDeletions

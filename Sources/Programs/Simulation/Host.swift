@@ -60,7 +60,7 @@ extension Simulation {
         configuration.indexChunkBytes = 64 << 10
         configuration.recordChunkBytes = 1 << 10
         configuration.recentRecordBytes = hostRandom.chance(500) ? 4 << 10 : 0
-        configuration.pinnedReaders = 4
+        configuration.obsoleteRecords = 20
         return configuration
     }
 

@@ -60,7 +60,7 @@ package struct BoltWriter {
         // The meta page with the higher transaction id is current, and even transactions have page 0.
         var start = Self.metaPage(0, root: root, pageCount: nextPage, transaction: 2)
         start += Self.metaPage(1, root: root, pageCount: nextPage, transaction: 1)
-        start += Node(BoltFormat.freeList).page(2)
+        Node(BoltFormat.freeList).append(asPage: 2, to: &start)
         try disk.write(file, at: 0, start)
         return nextPage * UInt64(Self.pageBytes)
     }
@@ -73,7 +73,9 @@ package struct BoltWriter {
         meta.append(number: UInt32(0))
         for number in [root, 0, 2, pageCount, transaction] { meta.append(number: number) }
         meta.append(number: meta.withUnsafeBytes { BoltFormat.checksum($0) })
-        var bytes = Node.header(page, BoltFormat.meta, count: 0, pages: 1) + meta
+        var bytes: [UInt8] = []
+        Node.appendHeader(page, BoltFormat.meta, count: 0, pages: 1, to: &bytes)
+        bytes += meta
         bytes += [UInt8](repeating: 0, count: pageBytes - bytes.count)
         return bytes
     }
@@ -123,9 +125,7 @@ package struct BoltWriter {
 
     private mutating func write(_ node: Node) throws(DiskError) -> UInt64 {
         let page = nextPage
-        let bytes = node.page(page)
-        nextPage += UInt64(bytes.count / Self.pageBytes)
-        buffer += bytes
+        nextPage += UInt64(node.append(asPage: page, to: &buffer))
         if buffer.count >= Self.bufferBytes { try flush() }
         return page
     }
@@ -174,12 +174,14 @@ private struct Node {
         data.removeAll(keepingCapacity: true)
     }
 
-    /// The complete page with this number, and the pages that follow it if the content is longer.
-    func page(_ number: UInt64) -> [UInt8] {
+    /// Appends the complete page with this number, and the pages that follow it if the content is longer.
+    ///
+    /// - Returns: the number of pages.
+    @discardableResult
+    func append(asPage number: UInt64, to bytes: inout [UInt8]) -> Int {
         let used = BoltFormat.headerBytes + count * BoltFormat.elementBytes + data.count
         let pages = (used + BoltWriter.pageBytes - 1) / BoltWriter.pageBytes
-        var bytes = Self.header(number, kind, count: count, pages: pages)
-        bytes.reserveCapacity(pages * BoltWriter.pageBytes)
+        Self.appendHeader(number, kind, count: count, pages: pages, to: &bytes)
         var position = count * BoltFormat.elementBytes
         for head in heads {
             if kind == BoltFormat.leaf {
@@ -196,16 +198,14 @@ private struct Node {
             position += Int(head.keyBytes) + Int(head.valueBytes) - BoltFormat.elementBytes
         }
         bytes += data
-        bytes += repeatElement(0, count: pages * BoltWriter.pageBytes - bytes.count)
-        return bytes
+        bytes += repeatElement(0, count: pages * BoltWriter.pageBytes - used)
+        return pages
     }
 
-    static func header(_ number: UInt64, _ kind: UInt16, count: Int, pages: Int) -> [UInt8] {
-        var bytes: [UInt8] = []
+    static func appendHeader(_ number: UInt64, _ kind: UInt16, count: Int, pages: Int, to bytes: inout [UInt8]) {
         bytes.append(number: number)
         bytes.append(number: kind)
         bytes.append(number: UInt16(count))
         bytes.append(number: UInt32(pages - 1))
-        return bytes
     }
 }

@@ -1,8 +1,8 @@
 // Defragmentation: rebuilds the backend's file without its free pages while the node keeps serving
 // (Storage/Backend/BackendRebuild.swift).
 //
-// A separate thread copies the records, a few megabytes at a time. It pauses between steps because the log uses the
-// same disk. The backend thread does the last steps: commits wait for them, clients do not.
+// A separate thread copies the records, a few megabytes at a time. While clients write, it pauses between steps, because
+// the log uses the same disk. The backend thread does the last steps: commits wait for them, clients do not.
 
 import Glibc
 import MoonraftMVCC
@@ -92,7 +92,7 @@ extension BackendThread {
     private func copyRecords(_ rebuild: BackendRebuild, _ directory: String) -> DefragmentationOutcome? {
         do {
             while true {
-                let start = monotonicNanoseconds()
+                let (start, applied) = (monotonicNanoseconds(), status.appliedIndex.load(ordering: .relaxed))
                 let notes = rebuildNotes.withLock { ($0?.isInterrupted ?? true, $0?.deleted.count ?? 0) }
                 if notes.0 { return .interrupted }
                 if notes.1 > Self.maxNotedDeletions {
@@ -102,7 +102,8 @@ extension BackendThread {
                 let bytes = try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes)
                 status.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
                 if bytes < Self.rebuildStepBytes { return nil }
-                // Leave half of the disk's time to others.
+                if status.appliedIndex.load(ordering: .relaxed) == applied { continue }
+                // Leave half of the disk's time to the clients that write.
                 usleep(UInt32(clamping: (monotonicNanoseconds() &- start) / 1000))
             }
         } catch {

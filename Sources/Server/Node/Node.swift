@@ -334,9 +334,9 @@ package final class Node: Sendable {
     }
 
     package func leaseTimeToLive(
-        _ id: Int64, withKeys: Bool, _ waiter: any ResponseWaiter
+        _ id: Int64, withKeys: Bool, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
-        mailbox.offer(.leaseTimeToLive(id, withKeys: withKeys, waiter))
+        turns.offer(.leaseTimeToLive(id, withKeys: withKeys, waiter), scheduler)
     }
 
     /// The keys of a lease, according to the entries applied on this member.
@@ -366,8 +366,13 @@ package final class Node: Sendable {
         mailbox.offer(.nextLeases(limit, waiter))
     }
 
-    package func members(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.members(waiter)) }
-    package func alarms(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.alarms(waiter)) }
+    package func members(_ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
+        turns.offer(.members(waiter), scheduler)
+    }
+
+    package func alarms(_ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
+        turns.offer(.alarms(waiter), scheduler)
+    }
 
     /// Adds, removes or promotes a member. The response holds the members after the change.
     package func changeMembership(

@@ -29,6 +29,8 @@ final class SavedIndex: Sendable {
 
     /// Saves the index of a large store. Call it after the last commit, when no thread changes `machine` any more.
     func save(_ machine: StateMachine) {
+        // The next start must find those records, or nothing would ever delete them.
+        if machine.store.hasObsoleteRecords { return }
         guard machine.store.recordCount >= options.savedIndexRecords, let stamp = stamp() else { return }
         do {
             let file = try BlockFile(path, .createNew)

@@ -47,7 +47,7 @@ extension Setting {
             """
             Time without progress after which a long read of the database is ended: a backup into a directory that \
             hangs, or a snapshot that a client or member does not take. The database cannot reuse pages during \
-            such a read.
+            such a read. It is also the longest time that a compaction waits for a client to read a large range.
             """),
         .quota(
             "storage.quota", \.storage.quotaBytes, in: (1 << 20)...(16 << 40), flag: "quota-backend-bytes",
@@ -73,13 +73,14 @@ extension Setting {
             "compaction.batch-limit", \.compaction.batchLimit, in: 1...1_000_000, unit: "revisions",
             flag: "compaction-batch-limit",
             """
-            Revisions processed in one step of a compaction. Requests wait for at most one step.
+            Revisions processed in one step of a compaction. Requests wait for at most one step. Up to 16 neighbours \
+            in the database count as one, because they share their pages.
             """),
         .duration(
             "compaction.sleep-interval", \.compaction.sleepInterval, in: .zero...(.seconds(10)),
             flag: "compaction-sleep-interval",
             """
-            Pause between two steps of a compaction, which leaves the disk to requests.
+            Pause between two steps of a compaction that delete, which leaves the disk to requests.
             """),
         .integer(
             "compaction.quota-percent", \.compaction.quotaPercent, in: 0...99, unit: "percent",

@@ -6,32 +6,45 @@ package enum MetricType: String, Sendable { case counter, gauge, histogram }
 /// Builds the text of one scrape. Families appear in the order in which they are written. The format requires all
 /// samples of a family to be written together.
 package struct Exposition: Sendable {
-    /// An event loop writes the page while its clients wait. With a String, a scrape took 3 ms instead of 2.
-    private var bytes: [UInt8] = []
+    /// The name and the labels of a sample, encoded once for many scrapes.
+    package struct Series: Sendable {
+        fileprivate let bytes: [UInt8]
+
+        package init(_ name: String, labels: [(String, String)]) {
+            var out = Exposition(capacity: 0)
+            out.append(series: name, labels)
+            bytes = out.bytes
+        }
+    }
+
+    /// The page in UTF-8.
+    package private(set) var bytes: [UInt8] = []
     package var text: String { String(decoding: bytes, as: UTF8.self) }
 
-    package init() { bytes.reserveCapacity(32 * 1024) }
+    /// - Parameter capacity: the expected size of the page in bytes.
+    package init(capacity: Int = 32 << 10) { bytes.reserveCapacity(capacity) }
 
     /// Starts a metric family.
     package mutating func family(_ name: String, _ type: MetricType, _ help: String) {
-        append("# HELP \(name) \(Self.escape(help, quotes: false))\n# TYPE \(name) \(type.rawValue)\n")
+        append("# HELP ")
+        append(name)
+        append(" ")
+        append(Self.escape(help, quotes: false))
+        append("\n# TYPE ")
+        append(name)
+        append(" \(type.rawValue)\n")
     }
 
     /// Writes a sample of the current family.
-    package mutating func sample(
-        _ name: String, labels: [(String, String)] = [], _ value: Double
-    ) {
-        append(name)
-        for (index, label) in labels.enumerated() {
-            append(index == 0 ? "{" : ",")
-            append(label.0)
-            append("=\"")
-            append(Self.escape(label.1, quotes: true))
-            append("\"")
-        }
-        append(labels.isEmpty ? " " : "} ")
-        append(Self.number(value))
-        append("\n")
+    package mutating func sample(_ name: String, labels: [(String, String)] = [], _ value: Double) {
+        append(series: name, labels)
+        append(value: value)
+    }
+
+    /// The same for a series that is always present.
+    package mutating func sample(_ series: Series, _ value: Double) {
+        bytes += series.bytes
+        append(value: value)
     }
 
     /// Writes a family with one sample and no labels.
@@ -48,10 +61,14 @@ package struct Exposition: Sendable {
         sum: Double
     ) {
         var total: UInt64 = 0
+        // Everything before the bound is the same for all buckets.
+        let start = Series("\(name)_bucket", labels: labels + [("le", "")]).bytes.dropLast("\"}".utf8.count)
         for (index, count) in counts.enumerated() {
             total &+= count
-            let bound = index < bounds.count ? Self.number(bounds[index]) : "+Inf"
-            sample("\(name)_bucket", labels: labels + [("le", bound)], Double(total))
+            bytes += start
+            append(index < bounds.count ? Self.number(bounds[index]) : "+Inf")
+            append("\"}")
+            append(value: Double(total))
         }
         sample("\(name)_sum", labels: labels, sum)
         sample("\(name)_count", labels: labels, Double(total))
@@ -75,6 +92,23 @@ package struct Exposition: Sendable {
         lines.withUTF8 { bytes.append(contentsOf: $0) }
     }
 
+    private mutating func append(series name: String, _ labels: [(String, String)]) {
+        append(name)
+        for (index, label) in labels.enumerated() {
+            append(index == 0 ? "{" : "\",")
+            append(label.0)
+            append("=\"")
+            append(Self.escape(label.1, quotes: true))
+        }
+        if !labels.isEmpty { append("\"}") }
+    }
+
+    private mutating func append(value: Double) {
+        bytes.append(UInt8(ascii: " "))
+        if value == 0 { bytes.append(UInt8(ascii: "0")) } else { append(Self.number(value)) }
+        bytes.append(UInt8(ascii: "\n"))
+    }
+
     /// A number as Prometheus prints it: integers without a fraction.
     package static func number(_ value: Double) -> String {
         if value.isNaN { return "NaN" }
@@ -85,7 +119,8 @@ package struct Exposition: Sendable {
 
     /// Label values escape quotes too; help texts do not.
     private static func escape(_ value: String, quotes: Bool) -> String {
-        guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
+        var value = value
+        guard value.withUTF8({ $0.contains { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A } }) else { return value }
         var out = ""
         for character in value.unicodeScalars {
             switch character {

@@ -1,11 +1,12 @@
-// CRC32C in two versions; one is chosen when the program is loaded. The processor's instruction handles 8 bytes in
-// 3 cycles; the version with tables is for processors without it.
+// CRC32C in two versions; one is chosen when the program is loaded. The version with tables is for processors without
+// the instructions.
 #include "csupport.h"
 
 #include <string.h>
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+#include <wmmintrin.h>
 #define MOONRAFT_HAVE_SSE42 1
 #else
 #define MOONRAFT_HAVE_SSE42 0
@@ -16,13 +17,27 @@
 static uint32_t tables[8][256];
 static int has_instruction;
 
+// The instruction takes three cycles, but a new one can start in each. So long input is cut into three lanes, whose
+// results are joined (Gopal and others, "Fast CRC Computation for iSCSI Polynomial Using CRC32 Instruction", 2011).
+#define MIN_LANE_WORDS 4
+#define MAX_LANE_WORDS 256
+
+// Element n moves a CRC past n words of zeros: x^(64 n - 33) modulo the polynomial.
+static uint32_t shifts[2 * MAX_LANE_WORDS + 1];
+
+static uint32_t times_x(uint32_t value, int power) {
+    while (power-- > 0) {
+        value = (value >> 1) ^ ((value & 1) ? POLYNOMIAL : 0);
+    }
+    return value;
+}
+
 __attribute__((constructor)) static void prepare(void) {
     for (uint32_t i = 0; i < 256; i++) {
-        uint32_t crc = i;
-        for (int bit = 0; bit < 8; bit++) {
-            crc = (crc >> 1) ^ ((crc & 1) ? POLYNOMIAL : 0);
-        }
-        tables[0][i] = crc;
+        tables[0][i] = times_x(i, 8);
+    }
+    for (int words = 1; words <= 2 * MAX_LANE_WORDS; words++) {
+        shifts[words] = words == 1 ? 1 : times_x(shifts[words - 1], 64);
     }
     for (uint32_t i = 0; i < 256; i++) {
         for (int slice = 1; slice < 8; slice++) {
@@ -31,7 +46,7 @@ __attribute__((constructor)) static void prepare(void) {
         }
     }
 #if MOONRAFT_HAVE_SSE42
-    has_instruction = __builtin_cpu_supports("sse4.2") ? 1 : 0;
+    has_instruction = __builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul");
 #endif
 }
 
@@ -63,9 +78,27 @@ uint32_t moonraft_crc32c_software(uint32_t seed, const void *bytes, size_t lengt
 }
 
 #if MOONRAFT_HAVE_SSE42
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(
+__attribute__((target("sse4.2,pclmul"))) static uint64_t shifted(uint64_t crc, size_t words) {
+    __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)crc), _mm_cvtsi64_si128(shifts[words]), 0);
+    return _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(product));
+}
+
+__attribute__((target("sse4.2,pclmul"))) static uint32_t crc32c_sse42(
     uint32_t seed, const uint8_t *p, size_t length) {
     uint64_t crc = (uint32_t)~seed;
+    while (length >= 3 * 8 * MIN_LANE_WORDS) {
+        size_t words = length / 24 < MAX_LANE_WORDS ? length / 24 : MAX_LANE_WORDS;
+        size_t lane = 8 * words;
+        uint64_t second = 0, third = 0;
+        for (size_t offset = 0; offset < lane; offset += 8) {
+            crc = _mm_crc32_u64(crc, load_little_endian(p + offset));
+            second = _mm_crc32_u64(second, load_little_endian(p + lane + offset));
+            third = _mm_crc32_u64(third, load_little_endian(p + 2 * lane + offset));
+        }
+        crc = shifted(crc, 2 * words) ^ shifted(second, words) ^ third;
+        p += 3 * lane;
+        length -= 3 * lane;
+    }
     while (length >= 8) {
         crc = _mm_crc32_u64(crc, load_little_endian(p));
         p += 8;

@@ -55,6 +55,14 @@ struct OutputQueue: ~Copyable {
         }
     }
 
+    /// Queues the prefix of a message whose `length` bytes follow in parts.
+    mutating func beginMessage(length: Int) {
+        appendPrefix(length, start: UnsafeRawBufferPointer(start: nil, count: 0))
+    }
+
+    /// Queues a part of a message. It is retained, not copied.
+    mutating func append(part: [UInt8]) { appendSegment(part) }
+
     /// Queues bytes that are not a gRPC message.
     mutating func append(plain bytes: UnsafeRawBufferPointer) { appendCopy(bytes) }
 

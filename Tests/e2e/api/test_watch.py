@@ -590,3 +590,24 @@ def test_lease_revoke_is_one_response_of_deletes(client, watch, prefix):
     events = watch.next().events
     assert [brief(e) for e in events] == [("DELETE", prefix + name, b"", revision) for name in (b"a", b"b", b"c")]
     assert all(e.prev_kv.lease == lease for e in events)
+
+
+@pytest.mark.moonraft
+def test_a_watcher_that_catches_up_gets_whole_revisions_in_few_small_responses(client, watch, prefix):
+    revisions = [client.txn(success=[put_op(prefix + b"%d-%d" % (number, part), b"x" * 300) for part in range(3)]).header.revision
+                 for number in range(200)]
+    client.put(b"other")
+    # The later watchers begin inside a response of the first.
+    starts = {1: revisions[0], 2: revisions[7], 3: revisions[-1]}
+    for watch_id, start in starts.items():
+        watch.create(prefix, prefix_end(prefix), start_revision=start, watch_id=watch_id)
+    expected = {watch_id: [each for each in revisions if each >= start for _ in range(3)] for watch_id, start in starts.items()}
+    seen, responses = {watch_id: [] for watch_id in starts}, 0
+    while sum(map(len, seen.values())) < sum(map(len, expected.values())):
+        response = watch.next()
+        if response.events:
+            assert response.header.revision == response.events[-1].kv.mod_revision
+            assert len(response.events) % 3 == 0 and response.ByteSize() < 33 << 10
+            seen[response.watch_id] += [event.kv.mod_revision for event in response.events]
+            responses += 1
+    assert seen == expected and responses < 30

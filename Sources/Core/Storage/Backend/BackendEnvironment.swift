@@ -1,4 +1,5 @@
 import CMoonraftLMDB
+import CMoonraftSupport
 import Glibc
 import MoonraftDisk
 import MoonraftKVCodec
@@ -10,6 +11,9 @@ import Synchronization
 /// transaction at the same time; `Backend` and `BackendReader` ensure that.
 final class BackendEnvironment: @unchecked Sendable {
     private static let numbers = Atomic<UInt64>(0)
+
+    /// The approximate size of what precedes a record's value in its page: LMDB's header and the revision.
+    private static let nodeHeadBytes = 32
 
     /// Differs for each environment of this process.
     let number = numbers.add(1, ordering: .relaxed).newValue
@@ -191,11 +195,21 @@ extension BackendEnvironment {
             guard key.mv_size <= BackendBucket.maxKeyBytes, isInsideItsPages(value.bytes) else {
                 throw .corrupt(path: path, detail: "bucket \(bucket.name): a record runs over the end of its page")
             }
+            prefetch(after: value.bytes)
             guard try body(key.bytes, value.bytes) else {
                 return false
             }
             operation = MDB_NEXT
         }
+    }
+
+    /// Appended pages mostly follow each other in the file, but each is filled from its end. The processor does not
+    /// predict that order. A wrong guess does no harm: a prefetch never faults.
+    @inline(__always) private func prefetch(after value: UnsafeRawBufferPointer) {
+        guard value.count < alignedPageBytes, let start = value.baseAddress else { return }
+        let nextPage = UnsafeRawPointer(bitPattern: (Int(bitPattern: start) | (alignedPageBytes &- 1)) &+ 1)
+        moonraft_prefetch(nextPage, 1)
+        moonraft_prefetch(start + alignedPageBytes - Self.nodeHeadBytes, value.count &+ Self.nodeHeadBytes)
     }
 
     /// Makes room for a value, which the caller must write before the transaction's next change.

@@ -1,4 +1,5 @@
 import CMoonraftLMDB
+import CMoonraftSupport
 import Glibc
 import MoonraftKVCodec
 import Synchronization
@@ -132,6 +133,8 @@ package final class BackendReader: @unchecked Sendable {
         let (environment, transaction) = used
         guard let stored = try environment.stored(transaction, bucket, key) else { return nil }
         guard environment.isInsideItsPages(stored) else { throw environment.damage(bucket, key) }
+        // The lines of a short value are loaded together, instead of one after the other while it is verified.
+        moonraft_prefetch(stored.baseAddress, min(stored.count, 2_048))
         return try environment.verified(stored, bucket, key)
     }
 

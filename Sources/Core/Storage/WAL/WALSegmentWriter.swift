@@ -1,3 +1,4 @@
+import Glibc
 import MoonraftDisk
 
 /// Writes one segment file in whole blocks, so that it can bypass the page cache.
@@ -23,6 +24,14 @@ final class WALSegmentWriter {
     /// Linux caches a file in folios as large as the writes that filled it, and ext4 walks through a whole folio at
     /// each later write and sync.
     private static let cachedZeroBytes = 32 << 10
+
+    /// Pages that are never written take no memory. Unsafe: nothing can change them.
+    nonisolated(unsafe) private static let zeros: UnsafeRawBufferPointer = {
+        let count = 1 << 20
+        let start = mmap(nil, count, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+        precondition(start != MAP_FAILED, "out of memory: \(count) bytes of zeros")
+        return UnsafeRawBufferPointer(start: start, count: count)
+    }()
 
     /// - Parameters:
     ///   - size: the size of the file in bytes.
@@ -80,9 +89,7 @@ final class WALSegmentWriter {
         // Records may have overtaken the zeros.
         var rest = range.clamped(to: roundedUp(offset)..<UInt64.max)
         let end = min(rest.upperBound, rest.lowerBound + UInt64(limit))
-        let zeros = Self.allocate(isDirect ? limit : Self.cachedZeroBytes)
-        defer { zeros.deallocate() }
-        zeros.initializeMemory(as: UInt8.self, repeating: 0)
+        let zeros = Self.zeros.prefix(isDirect ? limit : Self.cachedZeroBytes)
         while rest.lowerBound < end {
             let chunk = zeros.prefix(Int(end - rest.lowerBound))
             try disk.write(file, at: rest.lowerBound, UnsafeRawBufferPointer(rebasing: chunk))

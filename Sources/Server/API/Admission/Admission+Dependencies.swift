@@ -107,7 +107,7 @@ extension Admission {
                 default: preconditionFailure("a query for the time to live of a lease got \(response)")
                 }
             }
-            if !context.node.leaseTimeToLive(id, withKeys: false, query) { resume(.tooManyRequests) }
+            if !context.node.leaseTimeToLive(id, withKeys: false, query, context.turns) { resume(.tooManyRequests) }
         }
     }
 

@@ -89,27 +89,30 @@ final class ConcurrencyReads {
             let keys = context.keyCount(request.key, request.rangeEnd)
             if keys > context.options.maxLoopRangeKeys { return nil }
             keysLeft -= keys
-            var writer = ByteWriter(capacity: 256)
-            do throws(MVCCError) {
-                let result = try context.node.store.range(
-                    RangeQuery(request), reader: context.reader, into: &writer)
-                return .success((writer.bytes.withUnsafeBytes(ConcurrencyRange.firstRecord), result.revision))
-            } catch {
-                return .failure(RPCStatus(error))
-            }
+            return Result { try Self.first(request, context.node.store, context.reader) }.mapError { RPCStatus($0) }
         }
         if let outcome { return then(outcome) }
         longReads += 1
-        rangeThread.read(range, context) { [self] result in
+        rangeThread.read(context) { store, reader in
+            try range.withUnsafeBytes { try Self.first(try RangeRequestView($0), store, reader) }
+        } then: { [self] result in
             longReads -= 1
             if case .failure(let status) = result, status == RPCStatus(ApplyError.compacted) {
                 // A snapshot from the leader replaced the store between two parts of the read. The range names no
                 // revision, so read it again.
                 inTurn { [weak self] in self?.read(range, then) }
             } else {
-                then(result.map { ($0.response.withUnsafeBytes(ConcurrencyRange.firstRecord), $0.revision) })
+                then(result)
             }
             schedule()
         }
+    }
+
+    private static func first(
+        _ request: RangeRequestView, _ store: MVCCStore, _ reader: RecordReader
+    ) throws -> (found: QueuedKey?, revision: Int64) {
+        var writer = ByteWriter(capacity: 256)
+        let result = try store.range(RangeQuery(request), reader: reader, into: &writer)
+        return (writer.bytes.withUnsafeBytes(ConcurrencyRange.firstRecord), result.revision)
     }
 }

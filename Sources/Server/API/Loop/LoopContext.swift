@@ -67,10 +67,11 @@ final class LoopContext {
 
     /// Responds with a header and the fields in `body`.
     func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = []) {
-        if body.count > options.maxResponseBytes - ResponseHeader.maximumSize {
-            return call.finish(.tooLarge(body.count, options.maxResponseBytes))
+        header.withEncoded(revision: revision, term: term) { head in
+            let length = head.count + body.count
+            if length > options.maxResponseBytes { return call.finish(.tooLarge(length, options.maxResponseBytes)) }
+            call.respond(head: head, shared: body)
         }
-        call.respond(header.response(revision: revision, term: term, body: body))
     }
 
     /// Builds a response. `body` appends the fields after the header and returns the revision for the header.
@@ -80,11 +81,7 @@ final class LoopContext {
     ) throws(Failure) {
         var fields = ByteWriter(capacity: 1024)
         let revision = try body(&fields)
-        let message = header.response(revision: revision, term: term, body: fields.bytes)
-        if message.count > options.maxResponseBytes {
-            return call.finish(.tooLarge(message.count, options.maxResponseBytes))
-        }
-        call.respond(message)
+        respond(call, revision: revision, term: term, body: fields.bytes)
     }
 
     // MARK: Writes

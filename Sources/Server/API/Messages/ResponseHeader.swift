@@ -12,11 +12,21 @@ struct ResponseHeader {
 
     /// Appends field 1 of a response.
     func append(to writer: inout ByteWriter, revision: Int64, term: UInt64) {
-        writer.nested(1) { header in
-            header.uint64(1, clusterID)
-            header.uint64(2, memberID)
-            header.int64(3, revision)
-            header.uint64(4, term)
+        withEncoded(revision: revision, term: term) { writer.raw($0) }
+    }
+
+    /// Calls `body` with field 1 of a response.
+    func withEncoded(revision: Int64, term: UInt64, _ body: (UnsafeRawBufferPointer) -> Void) {
+        withUnsafeTemporaryAllocation(byteCount: Self.maximumSize, alignment: 1) { buffer in
+            guard let start = buffer.baseAddress else { return }
+            var fields = RawCursor(start + 2)
+            fields.int64(1, Int64(bitPattern: clusterID))
+            fields.int64(2, Int64(bitPattern: memberID))
+            fields.int64(3, revision)
+            fields.int64(4, Int64(bitPattern: term))
+            let count = fields.pointer - start
+            (buffer[0], buffer[1]) = (1 << 3 | 2, UInt8(count - 2))
+            body(UnsafeRawBufferPointer(start: start, count: count))
         }
     }
 

@@ -24,7 +24,7 @@ enum MetricsEndpoint {
         node: Node, options: APIOptions, loops: [LoopStatistics], sharedCounters: SharedCounters,
         peers: [PeerCounters], extra: String
     ) -> [UInt8] {
-        var out = Exposition()
+        var out = Exposition(capacity: 256 << 10)
         var rpc = loops.first?.rpc
         for other in loops.dropFirst() { rpc?.add(other.rpc) }
         if let rpc { grpc(rpc, &out) }
@@ -44,7 +44,16 @@ enum MetricsEndpoint {
         PeerMetrics.write(peers, node: node, to: &out)
         ProcessMetrics.write(to: &out)
         out.append(extra)
-        return [UInt8](out.text.utf8)
+        return out.bytes
+    }
+
+    /// Half of the page's lines, each with the position of its counter.
+    private static let handledSeries = Method.allCases.flatMap { method in
+        RPCCode.allCases.map { code in
+            let labels = [("grpc_code", code.name)] + method.labels
+            let series = Exposition.Series("grpc_server_handled_total", labels: labels)
+            return (series, method.rawValue * 17 + Int(code.rawValue))
+        }
     }
 
     private static func grpc(_ rpc: ServerStatistics, _ out: inout Exposition) {
@@ -59,14 +68,7 @@ enum MetricsEndpoint {
         out.family(
             "grpc_server_handled_total", .counter,
             "Total number of RPCs completed on the server, regardless of success or failure.")
-        for method in Method.allCases {
-            for code in RPCCode.allCases {
-                out.sample(
-                    "grpc_server_handled_total",
-                    labels: [("grpc_code", code.name)] + method.labels,
-                    value(rpc.handled, method.rawValue * 17 + Int(code.rawValue)))
-            }
-        }
+        for (series, index) in handledSeries { out.sample(series, value(rpc.handled, index)) }
         byMethod(
             "grpc_server_msg_received_total", "Total number of RPC stream messages received on the server.",
             rpc.messagesReceived)

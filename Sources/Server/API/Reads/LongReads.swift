@@ -64,7 +64,10 @@ final class LongReads {
     private func start(_ read: WaitingRead) {
         underWay += 1
         let begun = context.loop.now
-        rangeThread.read(read.message, context) { [self] outcome in
+        let (message, inParts) = (read.message, read.call.takesParts)
+        rangeThread.read(context) { [context] store, reader in
+            try RangeResponse(to: message, inParts: inParts, context, store, reader)
+        } then: { [self] outcome in
             underWay -= 1
             func about(keys: Int64 = 0, responseBytes: Int = 0) -> SlowRequest {
                 var about = read.message.withUnsafeBytes {
@@ -75,11 +78,12 @@ final class LongReads {
                 return about
             }
             do {
-                let result = try outcome.get()
+                let response = try outcome.get()
                 try read.message.withUnsafeBytes { try read.request.checkRead(.range, $0) }
-                read.request.respond(
-                    result.response, hadRoom: true,
-                    about: about(keys: result.keys, responseBytes: result.response.count))
+                read.request.respond(about: about(keys: response.result.count, responseBytes: response.length)) {
+                    guard let rest = response.rest else { return read.call.respond(response.start, hadRoom: true) }
+                    RangeResponseSender.send(response, rest, to: read.call, context, rangeThread)
+                }
             } catch {
                 read.request.reject(RPCStatus(error), about: about())
             }

@@ -181,12 +181,14 @@ struct Request {
     }
 
     /// Ends the request with a complete message.
-    ///
-    /// - Parameter hadRoom: whether the client had room for the response when it was started. The response is then sent
-    ///   in any case.
-    func respond(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
+    func respond(_ message: [UInt8], about: @autoclosure () -> SlowRequest = SlowRequest()) {
+        respond(about: about()) { call.respond(message) }
+    }
+
+    /// Ends the request with a response that `send` passes to the call, or begins to pass.
+    func respond(about: @autoclosure () -> SlowRequest, send: () -> Void) {
         let wasOpen = beginResponse()
-        call.respond(message, hadRoom: hadRoom)
+        send()
         end(outcome(wasOpen), LogPosition(), about())
     }
 

@@ -114,7 +114,7 @@ final class ClusterService {
         let list: Etcdserverpb_MemberListRequest = try decodeMessage(message)
         request.admit(.memberList, message) { [context] request, _ in
             request.whenReadable(serializable: !list.linearizable) {
-                request.ask(context.node.members) { result in
+                request.ask({ context.node.members($0, context.turns) }) { result in
                     guard case .members(let members) = result else { throw RPCStatus.unexpected(result) }
                     var response = Etcdserverpb_MemberListResponse()
                     response.header = context.generatedHeader(revision: 0)

@@ -17,6 +17,10 @@ final class KVService {
     private let gate: PolicyGate?
     private let longReads: LongReads
 
+    /// Large values and old revisions can make a range long that does not look so. It moves to the range thread after
+    /// this many chunks of the store, each of 1,000 keys or 1 MiB.
+    private static let maxChunksOnLoop = 4
+
     init(_ path: RequestPath, _ longReads: LongReads) {
         context = path.context
         gate = path.gate
@@ -122,17 +126,17 @@ final class KVService {
         if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
             return longReads.add([UInt8](message), request)
         }
-        var (keys, responseBytes) = (Int64(0), 0)
         do {
-            try request.respond(about: SlowRequest(range: message, keys: keys, responseBytes: responseBytes)) {
-                writer throws in
-                let result = try context.node.store.range(RangeQuery(range), reader: context.reader, into: &writer)
-                try request.checkRead(.range, message)
-                writer.bool(3, result.more)
-                writer.int64(4, result.count)
-                (keys, responseBytes) = (result.count, ResponseHeader.maximumSize + writer.count)
-                return result.revision
-            }
+            var body = ByteWriter(capacity: 1024)
+            let result = try context.node.store.range(
+                RangeQuery(range), maximumChunks: Self.maxChunksOnLoop, reader: context.reader, into: &body)
+            guard let result else { return longReads.add([UInt8](message), request) }
+            try request.checkRead(.range, message)
+            result.appendEnd(to: &body)
+            let responseBytes = ResponseHeader.maximumSize + body.count
+            request.respond(
+                revision: result.revision, term: context.term, body: body.bytes,
+                about: SlowRequest(range: message, keys: result.count, responseBytes: responseBytes))
         } catch {
             request.reject(RPCStatus(error), about: SlowRequest(range: message))
         }
@@ -140,13 +144,17 @@ final class KVService {
 
     /// Whether a range may examine so many keys that it would delay the loop's other clients.
     private func isLong(_ request: RangeRequestView) -> Bool {
-        if request.rangeEnd.isEmpty || request.countOnly { return false }
+        if request.rangeEnd.isEmpty { return false }
+        let store = context.node.store
         let bound = context.options.maxLoopRangeKeys
-        let isPlain =
-            !request.hasRevisionFilter && request.sortOrder == SortOrder.none
-            && request.sortTarget == SortTarget.key
-        if isPlain && request.limit > 0 && request.limit <= bound { return false }
-        return context.keyCount(request.key, request.rangeEnd) > bound
+        // The index knows how many keys a range has now, but not how many it had.
+        if request.revision <= 0 || request.revision >= store.currentRevision {
+            let isPlain =
+                !request.hasRevisionFilter && request.sortOrder == SortOrder.none
+                && request.sortTarget == SortTarget.key
+            if request.countOnly || isPlain && request.limit > 0 && request.limit <= bound { return false }
+        }
+        return store.total(key: request.key, rangeEnd: request.rangeEnd).keys > bound
     }
 
     /// Whether the response is so short that it can be sent before the client has read earlier ones.

@@ -36,7 +36,7 @@ final class LeaseService {
     func timeToLive(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (id, withKeys) = try LeaseNumbers.decode(message)
         request.admit(.leaseTimeToLive, message) { [context] request, _ in
-            request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0) }) { response in
+            request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0, context.turns) }) { response in
                 guard case .leaseTimeToLive(let lease) = response else { throw RPCStatus.unexpected(response) }
                 let keys = lease?.keys ?? []
                 // The user's current state, after the query to the leader.

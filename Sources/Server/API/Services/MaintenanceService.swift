@@ -24,7 +24,7 @@ final class MaintenanceService {
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_StatusRequest = try decodeMessage(message)
         request.admit(.status, message) { [self] request, _ in
-            request.ask(context.node.alarms) { [self] response in
+            request.ask({ context.node.alarms($0, context.turns) }) { [self] response in
                 guard case .alarms(let alarms) = response else { throw RPCStatus.unexpected(response) }
                 var status = statusResponse(alarms)
                 // etcdctl does not show the warning of a request, but it shows these lines. They can name keys.

@@ -21,7 +21,7 @@ final class SnapshotWorker: Sendable {
     /// The maximum number of copies at a time. Each needs disk space and a thread.
     static let maxCopies = 4
     private static let chunkBytes = 32 << 10
-    private static let chunksAtOnce = 8
+    private static let chunksAtOnce = 32
 
     private let responses = Mailbox<Response>(capacity: 4)
     private let sharedCounters: SharedCounters

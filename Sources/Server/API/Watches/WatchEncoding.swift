@@ -28,7 +28,36 @@ struct EventPayload {
     /// The end offset of each event in `shared`, ascending. Large responses are split there.
     let ends: [Int]
     var eventCount: Int { ends.count }
+}
 
+/// The events of consecutive revisions in one response, for watchers that catch up. A client spends more time on a
+/// message than on an event. A revision is never split, and the header has the revision of the last event.
+struct MergedEvents {
+    /// Revisions are merged up to this size, which clients with small receive limits can take.
+    static let maxBytes = 32 << 10
+
+    private var bytes: [UInt8] = []
+    private var ends: [Int] = []
+    /// Each revision with the position of its first event.
+    private var revisions: [(revision: Int64, firstEvent: Int)] = []
+
+    var lastRevision: Int64? { revisions.last?.revision }
+
+    func hasRoom(for payload: EventPayload) -> Bool { bytes.count + payload.shared.count <= Self.maxBytes }
+
+    mutating func append(_ payload: EventPayload, revision: Int64) {
+        revisions.append((revision, ends.count))
+        for end in payload.ends { ends.append(bytes.count + end) }
+        if bytes.isEmpty { bytes = payload.shared } else { bytes += payload.shared }
+    }
+
+    /// The events from `revision` on, and the revision of the first one; nil if there are none.
+    func events(from revision: Int64) -> (payload: EventPayload, firstRevision: Int64)? {
+        guard let (first, skipped) = revisions.first(where: { $0.revision >= revision }) else { return nil }
+        if skipped == 0 { return (EventPayload(shared: bytes, ends: ends), first) }
+        let offset = ends[skipped - 1]
+        return (EventPayload(shared: Array(bytes[offset...]), ends: ends[skipped...].map { $0 - offset }), first)
+    }
 }
 
 /// The encodings of one batch for one group. Each is made on first use.
@@ -45,7 +74,7 @@ struct EventEncodings {
         return payload
     }
 
-    private static func encode(
+    static func encode(
         _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext
     ) throws(MVCCError) -> EventPayload? {
         if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {

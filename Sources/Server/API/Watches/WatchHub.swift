@@ -147,7 +147,7 @@ final class WatchHub {
         for event in delivery.events {
             switch event {
             case .revision(let batch):
-                deliver(batch, to: .synced)
+                deliver(batch)
                 deliveredRevision = max(deliveredRevision, batch.revision)
             case .auth:
                 // This event precedes all later changes, so a watcher that lost its permission receives none of them.
@@ -183,15 +183,15 @@ final class WatchHub {
         stream.fail(context.shown(RPCStatus(error)))
     }
 
-    private func deliver(_ batch: EventBatch, to state: Watcher.State) {
-        collectGroups(batch, state == .synced ? all : behind)
+    private func deliver(_ batch: EventBatch) {
+        collectGroups(batch, all)
         if groups.isEmpty { return }
         var head = BatchHead(context, revision: batch.revision)
         for (group, events) in groups {
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             var encodings = EventEncodings()
-            for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {
+            for watcher in watchers where watcher.state == .synced && watcher.nextRevision <= batch.revision {
                 let payload: EventPayload?
                 do throws(MVCCError) {
                     payload = try encodings.payload(watcher.variant, batch: batch, events: events, context: context)
@@ -199,19 +199,24 @@ final class WatchHub {
                     fail(watcher, error)
                     continue
                 }
-                if let payload {
-                    guard watcher.stream.offer(watcher, &head, payload) else {
-                        // The watcher has received everything before this batch.
-                        watcher.nextRevision = batch.revision
-                        move(watcher, to: .stalled)
-                        continue
-                    }
-                    eventsSent &+= UInt64(payload.eventCount)
-                }
+                if let payload, !offer(payload, &head, startingAt: batch.revision, to: watcher) { continue }
                 watcher.nextRevision = batch.revision + 1
             }
         }
         groups.removeAll(keepingCapacity: true)
+    }
+
+    /// Sends a response, or stalls the watcher if its stream takes no more. It has received all events before `revision`.
+    @inline(__always) private func offer(
+        _ payload: EventPayload, _ head: inout BatchHead, startingAt revision: Int64, to watcher: Watcher
+    ) -> Bool {
+        guard watcher.stream.offer(watcher, &head, payload) else {
+            watcher.nextRevision = revision
+            move(watcher, to: .stalled)
+            return false
+        }
+        eventsSent &+= UInt64(payload.eventCount)
+        return true
     }
 
     /// Finds the groups that match a batch, each with the positions of its events.
@@ -246,10 +251,12 @@ final class WatchHub {
         guard let from = behindEntries.values.map(\.watcher.nextRevision).min() else { return }
         guard from <= deliveredRevision else { return joinCaughtUp() }
         do throws(MVCCError) {
+            var batches: [EventBatch] = []
             let next = try context.node.store.history(
                 from: from, through: deliveredRevision, maxEvents: Self.eventsPerPass,
-                maxBytes: Self.bytesPerPass, reader: context.reader
-            ) { batch in deliver(batch, to: .unsynced) }
+                maxBytes: Self.bytesPerPass, reader: context.reader, keys: behind.matches
+            ) { batches.append($0) }
+            deliverHistory(batches)
             for (watcher, _) in behindEntries.values where watcher.nextRevision < next {
                 watcher.nextRevision = next
             }
@@ -265,6 +272,63 @@ final class WatchHub {
         }
         joinCaughtUp()
         if !behindEntries.isEmpty { schedulePass() }
+    }
+
+    /// The events of one revision that concern a group of watchers.
+    private typealias Match = (batch: EventBatch, events: [Int])
+
+    private func deliverHistory(_ batches: [EventBatch]) {
+        var found: [(watchers: [Watcher], matches: [Match])] = []
+        var positions: [ObjectIdentifier: Int] = [:]
+        for batch in batches {
+            collectGroups(batch, behind)
+            for (group, events) in groups {
+                let position = positions[ObjectIdentifier(group)] ?? found.count
+                if position == found.count {
+                    positions[ObjectIdentifier(group)] = position
+                    found.append((group.watchers, []))
+                }
+                found[position].matches.append((batch, events))
+            }
+        }
+        groups.removeAll(keepingCapacity: true)
+        for case (var watchers, let matches) in found {
+            while let variant = watchers.first?.variant {
+                deliverHistory(matches, variant, to: watchers.filter { $0.variant == variant })
+                watchers.removeAll { $0.variant == variant }
+            }
+        }
+    }
+
+    /// Encodes the events once for all watchers, and only as far as one of them takes them.
+    private func deliverHistory(_ matches: [Match], _ variant: EventVariant, to watchers: [Watcher]) {
+        var watchers = watchers
+        var merged = MergedEvents()
+        func flush() {
+            send(merged, to: watchers)
+            merged = MergedEvents()
+            watchers.removeAll { $0.state != .unsynced }
+        }
+        for (batch, events) in matches where watchers.contains(where: { $0.nextRevision <= batch.revision }) {
+            do throws(MVCCError) {
+                guard let payload = try EventEncodings.encode(variant, batch, events, context) else { continue }
+                if !merged.hasRoom(for: payload) { flush() }
+                merged.append(payload, revision: batch.revision)
+            } catch {
+                flush()
+                for watcher in watchers where watcher.nextRevision <= batch.revision { fail(watcher, error) }
+            }
+        }
+        flush()
+    }
+
+    private func send(_ merged: MergedEvents, to watchers: [Watcher]) {
+        guard let last = merged.lastRevision else { return }
+        var head = BatchHead(context, revision: last)
+        for watcher in watchers where watcher.state == .unsynced {
+            guard let (payload, first) = merged.events(from: watcher.nextRevision) else { continue }
+            if offer(payload, &head, startingAt: first, to: watcher) { watcher.nextRevision = last + 1 }
+        }
     }
 
     private func joinCaughtUp() {

@@ -61,7 +61,7 @@ struct SlowWatcher: Sendable {
 protocol WatcherStream: AnyObject {
     /// The client's address.
     var peer: String { get }
-    /// Sends the events of one revision. Returns false and sends nothing if the client cannot take more data.
+    /// Sends the events of one or more whole revisions. Returns false and sends nothing if the client cannot take more data.
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)

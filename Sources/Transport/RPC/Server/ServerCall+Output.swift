@@ -52,6 +52,7 @@ extension ServerCall {
     /// lower case.
     package func finish(_ status: RPCStatus, trailers: [(String, String)] = []) {
         guard isOpen else { return }
+        if partialResponse != nil { return abandonResponse(status) }
         self.status = status
         if !trailers.isEmpty { self.trailers.append(contentsOf: trailers) }
         noteDuration(status.code)
@@ -80,7 +81,7 @@ extension ServerCall {
     /// Discards the trailing metadata that has been added so far.
     package func dropTrailers() { if !trailers.isEmpty { trailers = [] } }
 
-    private func canSend(_ size: Int) -> Bool {
+    func canSend(_ size: Int) -> Bool {
         guard isOpen, entry != nil else { return false }
         loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)
@@ -133,16 +134,18 @@ extension ServerCall {
 
     /// Updates the number of unsent bytes of the connection and the loop.
     func chargeOutput() {
-        let change = output.count - outputCharge
+        let charge = output.count + (partialResponse?.heldBytes ?? 0)
+        let change = charge - outputCharge
         if change == 0 { return }
         if outputCharge == 0 { progressAt = loop.now }
-        outputCharge = output.count
+        outputCharge = charge
         connection?.bufferedBytes += change
         loop.bufferedBytes += change
     }
 
     func dropOutput() {
         if output.count > 0 { output.removeAll() }
+        partialResponse = nil
         chargeOutput()
     }
 }

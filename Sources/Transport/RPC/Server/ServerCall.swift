@@ -8,6 +8,13 @@ import NIOCore
 /// Every method may be called at any time on the loop. Once `isOpen` is false they do nothing, so a late result needs
 /// no check. `CallState` decides what each event means. This class keeps the bytes and talks to the connection.
 package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
+    /// What is left of a response that is sent in parts.
+    struct PartialResponse {
+        var missingBytes: Int
+        /// Memory that the handler needs until the last part. It counts as unread output.
+        var heldBytes: Int
+    }
+
     package let loop: ServerLoop
     /// Set while the stream exists.
     unowned(unsafe) var connection: ServerConnection?
@@ -39,6 +46,8 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var assemblyCharge = 0
     var output = OutputQueue()
     var outputCharge = 0
+    /// Set while a response that is sent in parts is incomplete.
+    var partialResponse: PartialResponse?
     /// When pending bytes were last sent; for the stall timeout.
     var progressAt = NIODeadline.uptimeNanoseconds(0)
     package internal(set) var status = RPCStatus.ok

@@ -1,0 +1,51 @@
+/// Tokens that expire when they have not been used for a while, each with the value that it stands for.
+package struct ExpiringTokens<Value: Sendable>: Sendable {
+    private struct Entry {
+        let value: Value
+        var expires: UInt64
+    }
+
+    /// The maximum number of tokens kept. When the table is full, the quarter that would expire next is evicted.
+    package static var maximumCount: Int { 65_536 }
+    /// Most tokens are never looked up after their expiry, so `add` removes them, this often in one lifetime.
+    private static var sweepsPerLifetime: UInt64 { 8 }
+
+    private var entries: [[UInt8]: Entry] = [:]
+    private var nextSweep: UInt64 = 0
+    private let lifetimeNanoseconds: UInt64
+
+    package init(lifetimeNanoseconds: UInt64) { self.lifetimeNanoseconds = lifetimeNanoseconds }
+
+    package var count: Int { entries.count }
+
+    /// The value of a token; nil when the token is not valid. Restarts the token's lifetime.
+    ///
+    /// - Parameter now: monotonic, in nanoseconds.
+    package mutating func use(_ token: [UInt8], now: UInt64) -> Value? {
+        guard let index = entries.index(forKey: token) else { return nil }
+        guard entries.values[index].expires > now else {
+            entries.remove(at: index)
+            return nil
+        }
+        entries.values[index].expires = now &+ lifetimeNanoseconds
+        return entries.values[index].value
+    }
+
+    package mutating func add(_ token: [UInt8], _ value: Value, now: UInt64) {
+        if now >= nextSweep || count >= Self.maximumCount {
+            nextSweep = now &+ lifetimeNanoseconds / Self.sweepsPerLifetime
+            entries = entries.filter { $0.value.expires > now }
+        }
+        if count >= Self.maximumCount {
+            let limit = entries.values.map(\.expires).sorted()[count / 4]
+            entries = entries.filter { $0.value.expires > limit }
+        }
+        entries[token] = Entry(value: value, expires: now &+ lifetimeNanoseconds)
+    }
+
+    package mutating func remove(_ token: [UInt8]) { entries[token] = nil }
+
+    package mutating func removeAll(where isRemoved: (Value) -> Bool = { _ in true }) {
+        entries = entries.filter { !isRemoved($0.value.value) }
+    }
+}

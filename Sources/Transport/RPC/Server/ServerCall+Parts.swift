@@ -1,0 +1,40 @@
+// A unary response that is produced while the client reads it.
+
+extension ServerCall {
+    /// Whether the response can be sent in parts. Other transports than gRPC need whole messages.
+    package var takesParts: Bool { transport == nil }
+
+    /// Begins the one message of a unary call. Pass its bytes to ``send(part:)`` while the call ``isWritable``.
+    ///
+    /// - Parameters:
+    ///   - length: the size of the whole message in bytes.
+    ///   - heldBytes: memory that the handler needs until the last part.
+    package func beginResponse(length: Int, holding heldBytes: Int) {
+        guard canSend(length) else { return }
+        partialResponse = PartialResponse(missingBytes: length, heldBytes: heldBytes)
+        output.beginMessage(length: length)
+        sent()
+    }
+
+    /// Queues the next bytes of the message without copying them. The last part completes the call with status OK.
+    package func send(part: [UInt8]) {
+        guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
+        guard part.count <= missing else { return finish(.wrongLength) }
+        output.append(part: part)
+        partialResponse?.missingBytes -= part.count
+        if part.count == missing { partialResponse = nil }
+        sent()
+        if part.count == missing { finish(.ok) }
+    }
+
+    /// Ends a call inside its message. Clients would not get to a status there, but report a truncated message. They
+    /// report REFUSED_STREAM as UNAVAILABLE, after which they repeat a read.
+    func abandonResponse(_ status: RPCStatus) {
+        self.status = status.code == .ok ? .wrongLength : status
+        reset(status.code == .deadlineExceeded ? .cancel : .refusedStream)
+    }
+}
+
+extension RPCStatus {
+    fileprivate static let wrongLength = RPCStatus(.internal, "grpc: the parts of a response differ from its length")
+}
