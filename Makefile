@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image test test-long test-parity test-clients test-kubernetes torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package image test test-long test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
 
 run:
 	scripts/install-deps.sh
@@ -55,6 +55,11 @@ torture: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh torture $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
+# Fails if the memory, files, threads or data directory of a member keep growing in SECONDS of mixed work.
+soak: build
+	scripts/install-deps.sh --test
+	scripts/torture.sh soak $(if $(SECONDS),--seconds $(SECONDS))
+
 # How long writes are rejected when the leader is killed, over TRIALS.
 failover: build
 	scripts/install-deps.sh --test
@@ -71,6 +76,7 @@ lint:
 format:
 	swift format --in-place --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift
 
+# About 50 kinds of work against etcd, with a real client (Benchmarks/README.md).
 bench: build
 	scripts/bench.sh $(ARGS)
 

@@ -54,7 +54,8 @@ def frame(kind, flags, stream, payload=b""):
 
 
 class Connection:
-    """One HTTP/2 connection, with TLS if there is a context. The messages of one call must fit into 64 KiB."""
+    """One HTTP/2 connection, with TLS if there is a context. The messages of one call must fit into the
+    window of its stream."""
 
     def __init__(self, port, context=None):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)

@@ -145,11 +145,11 @@ def kubernetes_key(number):
         number % 200, random_key(number % 5000)[:10], number // 5000 * 7919 % 100_000)
 
 
-def fill(cluster, key, numbers):
+def fill(cluster, key, numbers, value=VALUE):
     """Writes keys of equal length, 100 in each transaction. Returns keys per second."""
-    before, after = field(2, field(2, put(key(0), VALUE))).split(key(0))
-    messages = [b"".join(before + key(number) + after for number in numbers[first:first + 100])
-                for first in range(0, len(numbers), 100)]
+    before, after = field(2, field(2, put(key(0), value))).split(key(0))
+    messages = (b"".join(before + key(number) + after for number in numbers[first:first + 100])
+                for first in range(0, len(numbers), 100))
     connection, start = cluster.connect(), time.monotonic()
     for message in messages:
         connection.start("KV/Txn", message)
@@ -175,13 +175,13 @@ def p99_during(cluster, work):
         return p99
 
 
-def add_learner(cluster):
+def add_learner(cluster, keys):
     port = cluster.ports[-1] + 2
     cluster.post("cluster/member/add", peerURLs=["http://127.0.0.1:%d" % (port + 1)], isLearner=True)
     cluster.ports.append(port)
     cluster.start(port, "--initial-cluster-state", "existing")
     cluster.wait(port, serializable=True)
-    wait_for(cluster, "etcd_debugging_mvcc_keys_total", 10 * MILLION, port, seconds=900)
+    wait_for(cluster, "etcd_debugging_mvcc_keys_total", keys, port, seconds=900)
 
 
 def ten_million(make, seconds):
@@ -202,7 +202,7 @@ def ten_million(make, seconds):
         figures["p99 at rest, ms"] = p99_during(cluster, lambda: time.sleep(10))
         figures["p99 during a compaction, ms"] = p99_during(
             cluster, lambda: cluster.post("kv/compaction", revision=revision, physical=True))
-        figures["p99 during a snapshot, ms"] = p99_during(cluster, lambda: add_learner(cluster))
+        figures["p99 during a snapshot, ms"] = p99_during(cluster, lambda: add_learner(cluster, 10 * MILLION))
         return figures
 
 

@@ -17,9 +17,12 @@ START_SECONDS = 120
 
 
 class Cluster:
-    def __init__(self, command, port, members=1, tls=False, flags=()):
+    def __init__(self, command, port, members=1, tls=False, flags=(), moonraft_flags=()):
         self.folder = Path(tempfile.mkdtemp(prefix="moonraft-bench-"))
         self.command = [*shlex.split(command), "--quota-backend-bytes", str(16 << 30), *flags]
+        self.is_moonraft = "moonraft" in subprocess.check_output([self.command[0], "--version"], text=True).lower()
+        if self.is_moonraft:
+            self.command += moonraft_flags
         self.scheme = "https" if tls else "http"
         self.ports = [port + 2 * number for number in range(members)]
         self.processes, self.token = {}, None
@@ -63,6 +66,11 @@ class Cluster:
                  self.url(port), "--advertise-client-urls", self.url(port), "--listen-peer-urls", peer,
                  "--initial-advertise-peer-urls", peer, "--initial-cluster", peers, *flags], stdout=log, stderr=log)
 
+    def kill(self, port):
+        self.processes[port].kill()
+        self.processes[port].wait()
+        del self.processes[port]
+
     def wait(self, port, **options):
         """Until the member responds to a read."""
         deadline = time.monotonic() + START_SECONDS
@@ -77,8 +85,11 @@ class Cluster:
         request = urllib.request.Request("%s/v3/%s" % (self.url(port), path), json.dumps(body).encode())
         return json.load(urllib.request.urlopen(request, timeout=900, context=self.context))
 
+    def page(self, path, port=None):
+        return urllib.request.urlopen(self.url(port) + path, timeout=30, context=self.context).read()
+
     def metric(self, series, port=None):
-        page = urllib.request.urlopen(self.url(port) + "/metrics", timeout=30, context=self.context).read().decode()
+        page = self.page("/metrics", port).decode()
         return sum(float(value) for value in re.findall(r"^%s (\S+)$" % series, page, re.MULTILINE))
 
     def log_in(self):
@@ -94,6 +105,21 @@ class Cluster:
     def cpu(self):
         """Microseconds of CPU time of all members. The expression is Linux's clock_getcpuclockid."""
         return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes.values()) * 1e6
+
+    def settle(self):
+        """Waits until each member uses less than 5 % of a core."""
+        deadline = time.monotonic() + START_SECONDS
+        while time.monotonic() < deadline:
+            before = self.cpu()
+            time.sleep(0.2)
+            if self.cpu() - before < 10_000 * len(self.processes):
+                return
+        raise SystemExit("the members do not come to rest")
+
+    def written(self):
+        """Bytes that all members have passed to files and sockets."""
+        return sum(int(re.search(r"wchar: (\d+)", Path("/proc/%d/io" % process.pid).read_text())[1])
+                   for process in self.processes.values())
 
     def memory(self):
         """Anonymous memory of the first member, in bytes."""

@@ -45,8 +45,14 @@ end_to_end() {
         MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" Tests/e2e/run.sh -n 2 "${@:2}"
 }
 
+costs() {
+    scripts/install-deps.sh valgrind perl binutils && PYTHONDONTWRITEBYTECODE=1 Benchmarks/costs.py bin/moonraft
+}
+
 if [ "${1:-}" = --long ]; then
     build || exit 1
+    stage "instructions and allocations" costs
+    stage soak scripts/torture.sh soak
     stage simulation simulate 2000
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600

@@ -116,6 +116,16 @@ import Testing
         #expect(try cluster.replica(1).machine.store.recordCount == 300)
     }
 
+    /// It once waited for the next regular commit, so even the smallest one took 100 ms.
+    @Test func aPhysicalCompactionCommitsAsSoonAsItEnds() throws {
+        let cluster = try Cluster.led(1) { $0.replica.backendIntervalMilliseconds = 60_000 }
+        for _ in 0..<3 { try cluster.put("key", by: 1) }
+        try cluster.pass(ticks: 1)
+        let asked = try cluster.propose(Command.compact(revision: 4, physical: true), by: 1)
+        try cluster.pass(ticks: 1)
+        #expect(asked.wasApplied)
+    }
+
     @Test func aCompactionPausesBetweenItsSteps() throws {
         func ticksNeeded(pause: UInt64) throws -> Int {
             let cluster = try withHistory(pause: pause)

@@ -60,9 +60,10 @@ extension Replica {
             statistics.compactionSteps += 1
             if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
                 backend.isCompacting = false
+                if !backend.compactionWaiters.isEmpty { backend.nextCommit = 0 }
+            } else if !machine.store.compactionScans {
+                backend.nextCompactionStep = now &+ configuration.compactionPauseMilliseconds &* 1_000_000
             }
-            let pause = machine.store.compactionScans ? 0 : configuration.compactionPauseMilliseconds
-            backend.nextCompactionStep = now &+ pause &* 1_000_000
         }
         guard !backend.isCommitting, effects.commit == nil,
             now >= backend.nextCommit || hasBatchOfDeletions

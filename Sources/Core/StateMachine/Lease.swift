@@ -56,8 +56,26 @@ final class Lease {
 
     /// The keys in ascending order.
     var sortedKeys: [[UInt8]] {
-        keys.map(\.bytes).sorted { $0.lexicographicallyPrecedes($1) }
+        let keys = keys.map(\.bytes)
+        guard keys.count > 1 else { return keys }
+        // Comparing arrays is slow. The eight bytes after the common prefix decide most comparisons.
+        var shared = keys[0].count
+        for key in keys { shared = (0..<shared).first { $0 == key.count || key[$0] != keys[0][$0] } ?? shared }
+        let heads = keys.enumerated().map { position, key in
+            let head = (shared..<shared + 8).reduce(UInt64(0)) { $0 << 8 | UInt64($1 < key.count ? key[$1] : 0) }
+            return (head: head, position: position)
+        }
+        let sorted = heads.sorted { left, right in
+            left.head != right.head
+                ? left.head < right.head : keys[left.position].lexicographicallyPrecedes(keys[right.position])
+        }
+        return sorted.map { keys[$0.position] }
     }
+
+    /// The keys for a client. Short lists are sorted for people. etcd promises no order, and sorting a long list would
+    /// hold up the replica.
+    var listedKeys: [[UInt8]] { keys.count <= Self.maxSortedForClients ? sortedKeys : keys.map(\.bytes) }
+    private static let maxSortedForClients = 1_000
 
     /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, `checkpointedAt` as field 4,
     /// `owner` as field 5 and `isShared` as field 6. A checkpoint always has field 4, also when it is 0. Version 0.2

@@ -34,7 +34,7 @@ extension Lessor {
         return LeaseStatus(
             grantedTTLSeconds: lease.ttlSeconds,
             remainingSeconds: isPrimary ? max(left, 0) : nil,
-            keys: withKeys ? lease.sortedKeys : [])
+            keys: withKeys ? lease.listedKeys : [])
     }
 
     /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member is the

@@ -58,9 +58,9 @@ def member(tmp_path):
     assert started.alive(), started.tail()
 
 
-def begin_range(connection, prefix):
+def begin_range(connection, prefix, headers=()):
     """Returns the stream once its response has begun. The connection gives it no further window."""
-    stream = connection.open("/etcdserverpb.KV/Range")
+    stream = connection.open("/etcdserverpb.KV/Range", headers)
     connection.data(stream, h2raw.message(M.RangeRequest(key=prefix, range_end=prefix_end(prefix)).SerializeToString()), end=True)
     assert connection.pump(10, lambda: connection.data_bytes(stream))
     return stream
@@ -101,6 +101,13 @@ def test_a_reader_that_delays_a_compaction_for_too_long_is_ended(member):
         client.compact(client.put(b"/new").header.revision, physical=True, timeout=30)
         assert connection.finish(stream)["reset"] == REFUSED_STREAM
         eventually(lambda: "a compaction waits for it" in member.log_text())
+
+
+def test_a_deadline_on_a_blocked_socket_releases_the_revision(member):
+    with member.client() as client, h2raw.Connection(member.address, initial_window=1 << 30) as connection:
+        fill(client, b"/", 80, MiB // 2)
+        begin_range(connection, b"/", [(b"grpc-timeout", b"1S")])
+        client.compact(client.put(b"/new").header.revision, physical=True, timeout=30)
 
 
 def test_a_reader_that_leaves_releases_its_revision(tmp_path):

@@ -26,6 +26,15 @@ def test_grant_returns_id_and_ttl(client):
     assert client.revision() == before
 
 
+@pytest.mark.moonraft
+def test_the_keys_of_a_lease_are_sorted_whatever_they_share(client, prefix):
+    lease = client.grant(60).ID
+    keys = [prefix + tail for tail in (b"", b"\0", b"\0\0", b"a", b"a" * 8, b"a" * 9, b"a" * 8 + b"b", b"b", b"\xff")]
+    for key in reversed(keys):
+        client.put(key, lease=lease)
+    assert list(client.time_to_live(lease, keys=True).keys) == keys
+
+
 def test_grant_with_the_callers_id(client):
     assert client.grant(60, ID=4711).ID == 4711
     with refused("FAILED_PRECONDITION", "etcdserver: lease already exists"):

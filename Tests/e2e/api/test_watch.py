@@ -611,3 +611,19 @@ def test_a_watcher_that_catches_up_gets_whole_revisions_in_few_small_responses(c
             seen[response.watch_id] += [event.kv.mod_revision for event in response.events]
             responses += 1
     assert seen == expected and responses < 30
+
+
+def test_watchers_that_catch_up_on_a_stream_that_is_not_read_miss_nothing(client, prefix):
+    keys = [prefix + b"%d" % (number % 50) for number in range(400)]
+    revisions = [client.put(key, b"x" * 50_000).header.revision for key in keys]
+    with client.watch(lazy=True) as slow, client.watch() as quick:
+        for key in keys[:50]:
+            slow.create(key, start_revision=revisions[0])
+        # History is read for this watcher while the others wait further back.
+        quick.open(prefix, prefix_end(prefix), start_revision=revisions[300])
+        assert [event.kv.mod_revision for event in quick.events(100)] == revisions[300:]
+        seen = {key: [] for key in keys}
+        while sum(map(len, seen.values())) < len(keys):
+            for event in next(slow.call).events:
+                seen[event.kv.key].append(event.kv.mod_revision)
+    assert seen == {key: revisions[number::50] for number, key in enumerate(keys[:50])}

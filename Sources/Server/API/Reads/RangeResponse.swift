@@ -117,7 +117,8 @@ final class RangeResponseSender: CallHandler {
     private func scheduleCompactionCheck(_ call: ServerCall) {
         compactionCheck = context.loop.eventLoop.assumeIsolated().scheduleTask(in: Self.compactionCheckInterval) {
             [self] in
-            guard call.isOpen else { return }
+            // A call that was reset is not closed before its socket takes the reset.
+            guard call.isOpen else { return cursor = nil }
             scheduleCompactionCheck(call)
             if context.node.store.compactRevision > revision { context.loop.batch { delayedCompaction(call) } }
         }
@@ -133,7 +134,6 @@ final class RangeResponseSender: CallHandler {
         let reason = "its client reads too slowly, and a compaction waits for it (storage.reader-timeout)"
         context.node.report(.note(.warning, "a Range call of \(call.peer) was ended: \(reason)"))
         call.finish(RPCStatus(.unavailable, "moonraft: \(reason)"))
-        // The reset may wait for the socket.
         cursor = nil
     }
 }

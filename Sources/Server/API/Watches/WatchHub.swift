@@ -36,6 +36,8 @@ final class WatchHub {
     /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
+    /// A revision can match thousands of overlapping ranges. About this many pairs of both are merged at a time.
+    private static let maxCollectedMatches = 20_000
 
     init(_ context: LoopContext, _ access: AccessControl) {
         self.context = context
@@ -102,9 +104,10 @@ final class WatchHub {
         if watcherCount == 0 { deactivate() }
     }
 
-    /// Continues a stalled watcher once its stream is writable again.
-    func resume(_ watcher: Watcher) {
-        if watcher.state == .stalled { move(watcher, to: .unsynced) }
+    /// Called when a stream is writable again, with its stalled watchers.
+    func resume(_ stalled: [Watcher]) {
+        for watcher in stalled where watcher.state == .stalled { move(watcher, to: .unsynced) }
+        if !behindEntries.isEmpty { schedulePass() }
     }
 
     private func activate() {
@@ -245,10 +248,12 @@ final class WatchHub {
         loop.eventLoop.assumeIsolated().execute { [weak self] in loop.batch { self?.pass() } }
     }
 
-    /// Reads one step of history for all unsynced watchers together.
+    /// Reads one step of history for all unsynced watchers together. It begins with the oldest one whose stream takes
+    /// events. Reading for the others would be in vain, so they wait for `resume`.
     private func pass() {
         isPassScheduled = false
-        guard let from = behindEntries.values.map(\.watcher.nextRevision).min() else { return }
+        let writable = behindEntries.values.lazy.filter { $0.watcher.stream.isWritable }
+        guard let from = writable.map({ $0.watcher.nextRevision }).min() else { return }
         guard from <= deliveredRevision else { return joinCaughtUp() }
         do throws(MVCCError) {
             var batches: [EventBatch] = []
@@ -256,18 +261,19 @@ final class WatchHub {
                 from: from, through: deliveredRevision, maxEvents: Self.eventsPerPass,
                 maxBytes: Self.bytesPerPass, reader: context.reader, keys: behind.matches
             ) { batches.append($0) }
-            deliverHistory(batches)
-            for (watcher, _) in behindEntries.values where watcher.nextRevision < next {
+            var rest = batches[...]
+            while !rest.isEmpty { deliverHistory(takingFrom: &rest, since: from) }
+            for (watcher, _) in behindEntries.values where (from..<max(from, next)).contains(watcher.nextRevision) {
                 watcher.nextRevision = next
             }
         } catch {
             if case .compacted(let compactRevision) = error {
-                for watcher in sortedBehind where watcher.nextRevision < compactRevision {
+                for watcher in sortedBehind(where: { $0 < compactRevision }) {
                     watcher.stream.compacted(watcher, key: group(of: watcher)?.key.array ?? [], compactRevision)
                 }
             } else {
                 // The key of a damaged record is not certain, so no watcher can skip it.
-                for watcher in sortedBehind where watcher.nextRevision == from { fail(watcher, error) }
+                for watcher in sortedBehind(where: { $0 == from }) { fail(watcher, error) }
             }
         }
         joinCaughtUp()
@@ -277,16 +283,19 @@ final class WatchHub {
     /// The events of one revision that concern a group of watchers.
     private typealias Match = (batch: EventBatch, events: [Int])
 
-    private func deliverHistory(_ batches: [EventBatch]) {
+    /// Delivers the first batches and removes them. Watchers that need events before `revision` get none.
+    private func deliverHistory(takingFrom batches: inout ArraySlice<EventBatch>, since revision: Int64) {
         var found: [(watchers: [Watcher], matches: [Match])] = []
         var positions: [ObjectIdentifier: Int] = [:]
-        for batch in batches {
+        var count = 0
+        while count < Self.maxCollectedMatches, let batch = batches.popFirst() {
             collectGroups(batch, behind)
+            count += groups.count
             for (group, events) in groups {
                 let position = positions[ObjectIdentifier(group)] ?? found.count
                 if position == found.count {
                     positions[ObjectIdentifier(group)] = position
-                    found.append((group.watchers, []))
+                    found.append((group.watchers.filter { $0.nextRevision >= revision }, []))
                 }
                 found[position].matches.append((batch, events))
             }
@@ -332,13 +341,14 @@ final class WatchHub {
     }
 
     private func joinCaughtUp() {
-        for watcher in sortedBehind where watcher.nextRevision > deliveredRevision {
+        for watcher in sortedBehind(where: { $0 > deliveredRevision }) {
             move(watcher, to: .synced)
         }
     }
 
-    private var sortedBehind: [Watcher] {
-        behindEntries.values.map(\.watcher).sorted {
+    /// The unsynced watchers whose next revision passes a test.
+    private func sortedBehind(where isIncluded: (Int64) -> Bool) -> [Watcher] {
+        behindEntries.values.compactMap { isIncluded($0.watcher.nextRevision) ? $0.watcher : nil }.sorted {
             $0.nextRevision != $1.nextRevision
                 ? $0.nextRevision < $1.nextRevision : $0.id < $1.id
         }

@@ -34,6 +34,7 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 
     var peer: String { "\(call.peer)" }
+    var isWritable: Bool { call.isWritable }
 
     // MARK: Requests
 
@@ -263,7 +264,7 @@ final class WatchStream: CallHandler, WatcherStream {
     func writable(_ call: ServerCall) {
         let resumed = stalledWatchers
         stalledWatchers = []
-        for watcher in resumed { hub.resume(watcher) }
+        hub.resume(resumed)
         if order.count < RequestOrder.limit { call.resumeReceiving() }
     }
 

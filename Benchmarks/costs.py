@@ -1,0 +1,100 @@
+#!/usr/bin/env python3
+"""Fails if a put, a range or a watch event needs a tenth more instructions or allocations than costs.json records.
+
+    costs.py bin/moonraft [--record]
+
+Callgrind counts both for all threads of the server, so the results do not depend on the speed or the load of the machine.
+They do depend on the processor's architecture and on the compiler.
+"""
+
+import argparse
+import json
+import platform
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from calls import get, put, watch
+from compare import row
+from servers import Cluster
+
+RECORDED = Path(__file__).with_name("costs.json")
+TOLERANCE = 0.1
+CALLS, WATCHERS, VALUE = 2000, 10, b"x" * 256
+ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc")
+#: Work that follows the clock would count more often on a slow machine.
+FLAGS = ["--heartbeat-interval", "5000", "--election-timeout", "50000", "--backend-batch-interval", "10s",
+         "--backend-batch-limit", "500", "--transport.event-loops", "1", "--quota-backend-bytes", str(64 << 20),
+         "--storage.map-size", "1GiB", "--log-level", "error"]
+
+
+def totals(profile):
+    """The instructions in a profile, and its calls of the allocator from other functions."""
+    text, allocations, caller, callee = profile.read_text(), 0, None, None
+    for kind, value in re.findall(r"^(fn|cfn|calls)=([^ @\n]+)", text, re.MULTILINE):
+        if kind == "fn":
+            caller = value
+        elif kind == "cfn":
+            callee = value
+        elif callee in ALLOCATORS and caller not in ALLOCATORS:
+            allocations += int(value)
+    return {"instructions": int(re.search(r"^(?:summary|totals): (\d+)", text, re.MULTILINE)[1]), "allocations": allocations}
+
+
+def measure(server, port, folder):
+    # Valgrind 3.19 cannot read the debug information of Swift's compiler.
+    subprocess.run(["strip", "--strip-debug", "-o", folder / "moonraft", server], check=True)
+    command = "valgrind --quiet --tool=callgrind --compress-strings=no --callgrind-out-file={0}/profile {0}/moonraft".format(folder)
+    with Cluster(command, port, flags=FLAGS) as cluster:
+        def count(method, message, first):
+            """One call at a time, so that no batch depends on timing."""
+            control = ["callgrind_control", str(cluster.processes[port].pid)]
+            for number in range(first, first + CALLS + 100):
+                if number == first + 100:
+                    subprocess.run([*control, "--zero"], check=True, capture_output=True)
+                connection.call(method, message(b"/k/%08d" % number))
+            subprocess.run([*control, "--dump"], check=True, capture_output=True)
+            (profile,) = folder.glob("profile.*")
+            found = {name: total / CALLS for name, total in totals(profile).items()}
+            profile.unlink()
+            return found
+
+        connection = cluster.connect()
+        costs = {"put": count("KV/Put", lambda key: put(key, VALUE), 0), "range": count("KV/Range", get, 0)}
+        # The watchers share the connection, so the client reads their events while it waits for its puts.
+        connection.start("Watch/Watch", *[watch(b"/k/")] * WATCHERS, ends=False)
+        connection.open -= 1
+        watched = count("KV/Put", lambda key: put(key, VALUE), 10 * CALLS)
+        assert cluster.metric("etcd_debugging_mvcc_events_total") >= CALLS * WATCHERS
+        costs["watch event"] = {name: (total - costs["put"][name]) / WATCHERS for name, total in watched.items()}
+        return {"%s, %s" % (kind, name): round(cost, 1) for kind, each in costs.items() for name, cost in each.items()}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("server")
+    parser.add_argument("--record", action="store_true", help="write the results to costs.json")
+    parser.add_argument("--port", type=int, default=24790, help="first of two ports on 127.0.0.1")
+    options = parser.parse_args()
+
+    with tempfile.TemporaryDirectory() as folder:
+        found = measure(options.server, options.port, Path(folder))
+    everything = json.loads(RECORDED.read_text())
+    if options.record:
+        everything[platform.machine()] = found
+        RECORDED.write_text(json.dumps(everything, indent=2) + "\n")
+    recorded = everything.get(platform.machine()) or sys.exit("no costs are recorded for %s; use --record" % platform.machine())
+    row("Cost", "Recorded", "Now", "Change")
+    row(*["---"] * 4)
+    for name, cost in found.items():
+        row(name, str(recorded[name]), str(cost), "%+.1f %%" % (100 * (cost / recorded[name] - 1)))
+    # A count near zero means that the profile was not understood.
+    wrong = [name for name, cost in found.items() if not recorded[name] / 2 < cost <= recorded[name] * (1 + TOLERANCE)]
+    if wrong:
+        sys.exit("More than a tenth above the recorded costs, or below half of them: %s. If that is intended, run again with --record." % "; ".join(wrong))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,161 @@
+"""Runs the production profile under a mix of everything that repeats in a long life, and fails if a member keeps growing.
+
+Logins, new TLS connections, watches, leases, reloads and activations of plugins come thousands of times faster than in
+production. Everything with a bound has a small one, so that the members reach their steady state in the first third.
+"""
+
+import argparse
+import itertools
+import os
+import signal
+import statistics
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e/support"))
+
+import grpc
+
+from accounts import add_user
+from harness import ROOT, prefix_end
+from production import BINDINGS, Production
+
+FLAGS = ["--auth-token-ttl", "10", "--snapshot-count", "2000", "--snapshot-catchup-entries", "500",
+         "--storage.wal-segment-size", "2MiB"]
+#: A member reloads only if it has plugins of its own, beside the shared ones.
+OWN_BINDINGS = """
+[[plugin]]
+name = "owner"
+match = { prefixes = ["/owned/"] }
+"""
+MiB = 1 << 20
+#: How much more a member may use in the last third of the run than in the middle one.
+TOLERATED = {"memory": 1 * MiB, "files": 4, "threads": 1, "data directory": 3 * MiB}
+
+
+def usage(member):
+    process = Path("/proc/%d" % member.process.pid)
+    size = 0
+    for file in member.data.rglob("*"):
+        try:
+            size += file.stat().st_blocks * 512
+        except FileNotFoundError:
+            pass
+    return {"memory": member.anonymous_bytes(), "files": len(os.listdir(process / "fd")),
+            "threads": len(os.listdir(process / "task")), "data directory": size}
+
+
+def growth(samples):
+    """From the middle third to the last. Medians ignore what is only in use for a moment."""
+    third = len(samples) // 3
+    return statistics.median(samples[2 * third:]) - statistics.median(samples[third:2 * third])
+
+
+class Mix:
+    """Each method is one round of a kind of work, with its number."""
+
+    def __init__(self, production):
+        self.production = production
+        with production.members[0].client() as client:
+            add_user(client, "app", ("READWRITE", b"/", b"0"))
+
+    def member(self, number):
+        return self.production.members[number % 3]
+
+    def session(self, number):
+        """What a short-lived process does: it connects, logs in, and abandons its token, its watch and its lease."""
+        with self.member(number).client("app") as client, client.watch() as stream:
+            key = b"/policy/sessions/%d" % number
+            stream.open(key)
+            client.put(key, b"x", lease=client.grant(2).ID)
+            stream.events(1)
+
+    def traffic(self, number):
+        with self.member(number).client() as client:
+            for each in range(50):
+                client.put(b"/objects/%d" % ((number * 50 + each) % 500), b"x" * 2048)
+                client.get(b"/objects/%d" % each)
+            client.put(b"/owned/object", b'{"owner": "soak"}')
+            client.range(b"/objects/", prefix_end(b"/objects/"))
+            try:
+                client.put(b"/policy/json/%d" % number, b"not JSON")
+            except grpc.RpcError as error:
+                assert error.code().name == "INVALID_ARGUMENT", error
+            else:
+                raise AssertionError("the policy does not run")
+            client.compact(client.revision() - 20)
+
+    def reload(self, number):
+        self.member(number).signal(signal.SIGHUP)
+        with urllib.request.urlopen(self.member(number).url + "/metrics", context=self.production.tls) as page:
+            page.read()
+        time.sleep(0.1)
+
+    def activation(self, number):
+        bindings = BINDINGS.replace('name = "audit-log"', 'name = "audit-log"\nconfig = {{ max_bytes = "1MiB", max_files = 2 }}')
+        path = self.production.directory / "soak.toml"
+        path.write_text(bindings.replace("max_depth = 1000", "max_depth = %d" % (1000 + number % 2))
+                        .format(changes=self.production.changes.url))
+        packages = sorted(manifest.parent for manifest in (ROOT / "plugins").glob("*/plugin.toml"))
+        self.production.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
+        self.production.ctl("plugin", "activate")
+
+
+def repeat(work, stop):
+    try:
+        for number in itertools.count():
+            if stop.is_set():
+                return number
+            work(number)
+    finally:
+        stop.set()
+
+
+def soak(production, seconds):
+    """Returns the samples of each member, one for each second."""
+    mix, stop, samples = Mix(production), threading.Event(), {member.name: [] for member in production.members}
+    with ThreadPoolExecutor(4) as pool:
+        jobs = {work.__name__: pool.submit(repeat, work, stop) for work in (mix.session, mix.traffic, mix.reload, mix.activation)}
+        try:
+            end = time.monotonic() + seconds
+            while not stop.wait(1) and time.monotonic() < end:
+                for member in production.members:
+                    samples[member.name].append(usage(member))
+        finally:
+            stop.set()
+    print("rounds:", ", ".join("%s %d" % (name, job.result()) for name, job in jobs.items()))
+    for member in production.members:
+        assert "plugins reloaded" in member.log_text(), member.tail()
+    return samples
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=600)
+    options = parser.parse_args()
+
+    with tempfile.TemporaryDirectory(prefix="moonraft-soak-") as directory:
+        own = Path(directory, "own.toml")
+        own.write_text(OWN_BINDINGS)
+        flags = [*FLAGS, "--config", str(own), "--plugins.folder", str(ROOT / "Benchmarks/plugins")]
+        with Production(directory, flags) as production:
+            samples = soak(production.start(), options.seconds)
+    growing = []
+    for member, measure in itertools.product(samples, TOLERATED):
+        values = [sample[measure] for sample in samples[member]]
+        sixths = [statistics.median(values[part * len(values) // 6:(part + 1) * len(values) // 6]) for part in range(6)]
+        shown = ["%.1f" % (value / MiB) if TOLERATED[measure] >= MiB else "%d" % value for value in sixths]
+        print("%s %-15s %s%s" % (member, measure, " ".join(shown), " MiB" * (TOLERATED[measure] >= MiB)))
+        if growth(values) > TOLERATED[measure]:
+            growing.append("%s of %s" % (measure, member))
+    if growing:
+        sys.exit("still growing: " + ", ".join(growing))
+
+
+if __name__ == "__main__":
+    main()
