@@ -179,7 +179,7 @@ package struct LeaseStatus: Equatable, Sendable {
     package var grantedTTLSeconds: Int64
     /// Remaining time in whole seconds; 0 when expired; nil unless this member is the leader.
     package var remainingSeconds: Int64?
-    /// Ascending; empty unless requested.
+    /// Ascending if there are few; empty unless requested.
     package var keys: [[UInt8]]
 
     package init(grantedTTLSeconds: Int64, remainingSeconds: Int64?, keys: [[UInt8]]) {
