@@ -38,7 +38,7 @@ def measure(server, port, keys):
         figures = {"Keys": keys, "Database, GB": cluster.metric("etcd_mvcc_db_total_size_in_bytes") / 1e9}
         cluster.kill(port)
         figures["Start after kill -9, s"] = seconds(start)
-        figures["Memory, MiB"] = cluster.memory() / 2**20
+        figures["Anonymous memory, MiB"] = cluster.memory() / 2**20
         cluster.processes[port].terminate()
         cluster.processes[port].wait()
         figures["Start after a stop, s"] = seconds(start)

@@ -27,7 +27,7 @@ extension ServerCall {
         if part.count == missing { finish(.ok) }
     }
 
-    /// Ends a call inside its message. Clients would not get to a status there, but report a truncated message. They
+    /// Ends a call inside its message. grpc-go would not get to a status there, but report "unexpected EOF". Clients
     /// report REFUSED_STREAM as UNAVAILABLE, after which they repeat a read.
     func abandonResponse(_ status: RPCStatus) {
         self.status = status.code == .ok ? .wrongLength : status
