@@ -142,6 +142,7 @@ let package = Package(
         .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Transport/Wire"),
 
         // Plugins: the Lua runtime, its sinks and tools, and its host in a running member.
+        .target(name: "MoonraftAuditView", dependencies: ["MoonraftText"], path: "Sources/Plugins/AuditView"),
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
@@ -180,7 +181,8 @@ let package = Package(
         .target(
             name: "MoonraftAPI",
             dependencies: [
-                "CMoonraftConsole", "CMoonraftSupport", "MoonraftBackup", "MoonraftCryptography", "MoonraftKVCodec",
+                "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftCryptography",
+                "MoonraftKVCodec",
                 "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
                 "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
                 "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque, logging, nio,
@@ -237,7 +239,8 @@ let package = Package(
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftBolt", "MoonraftCryptography",
+                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAuditView", "MoonraftBolt",
+                "MoonraftCryptography",
                 "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
                 "MoonraftProgress", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
                 argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
@@ -248,7 +251,8 @@ let package = Package(
         .executableTarget(
             name: "MoonraftServer",
             dependencies: [
-                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftBackup", "MoonraftCryptography",
+                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup",
+                "MoonraftCryptography",
                 "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
                 "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools",
                 "MoonraftProgress", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
@@ -330,7 +334,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftPluginRuntimeTests",
             dependencies: [
-                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec",
+                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditView", "MoonraftCryptography",
+                "MoonraftKVCodec",
                 "MoonraftLogging", "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginSinks",
                 "MoonraftPluginTools", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
@@ -440,7 +445,7 @@ var grpcTransport: Target.Dependency {
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "Moonraft", "MoonraftAPI", "MoonraftBackup", "MoonraftBlockingClient",
+            "Moonraft", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup", "MoonraftBlockingClient",
             "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec",
             "MoonraftMVCC", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",

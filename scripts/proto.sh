@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-command -v protoc >/dev/null || scripts/install-deps.sh protobuf-compiler
+# The second package has the well-known types.
+scripts/install-deps.sh protobuf-compiler libprotobuf-dev
 if [ -z "${PROTOC_GEN_SWIFT:-}" ]; then
     swift build -c release --scratch-path .build-tools --product protoc-gen-swift
     PROTOC_GEN_SWIFT="$(swift build -c release --scratch-path .build-tools --show-bin-path)/protoc-gen-swift"

@@ -126,9 +126,7 @@ private struct IndexTrial {
             let entry = key.withUnsafeBytes { index.find($0) }
             must(entry?.metadata == versions.last && entry?.older.count == versions.count - 1)
             for old in versions {
-                must(
-                    entry?.version(at: old.modRevision)
-                        == KeyVersion(revision: old.revision, isTombstone: old.version == 0))
+                must(entry?.version(at: old.modRevision).map { $0 == (old.revision, old.version == 0) } == true)
             }
         }
     }

@@ -2,6 +2,7 @@
 // into them; what people read is one line for each request.
 
 import Foundation
+import MoonraftAuditView
 import MoonraftText
 import Testing
 
@@ -76,8 +77,8 @@ import Testing
         #expect(try find(files) { _ in } == Array(0..<9))
         #expect(try find(files) { $0.user = "bob" } == [1, 4, 6])
         #expect(try find(files) { $0.user = "" } == [2])
-        #expect(try find(files) { $0.prefix = "/a/" } == [0, 2, 3, 5, 8])
-        #expect(try find(files) { $0.prefix = "/b/2" } == [2, 4])
+        #expect(try find(files) { $0.prefix = Array("/a/".utf8) } == [0, 2, 3, 5, 8])
+        #expect(try find(files) { $0.prefix = Array("/b/2".utf8) } == [2, 4])
         #expect(try find(files) { $0.isRejected = true } == [4])
         #expect(try find(files) { $0.plugin = "night" } == [4])
         #expect(try find(files) { $0.rpc = "range" } == [2, 3])
@@ -85,7 +86,7 @@ import Testing
         #expect(try find(files) { $0.id = "m1/run-0.7" } == [7])
         #expect(try find(files) { $0.id = "m2/run-0.7" } == [])
         #expect(try find(files) { $0.id = "0.7" } == [])
-        #expect(try find(files) { ($0.user, $0.prefix, $0.isRejected) = ("bob", "/b/", true) } == [4])
+        #expect(try find(files) { ($0.user, $0.prefix, $0.isRejected) = ("bob", Array("/b/".utf8), true) } == [4])
         let times = [2.0, 5].map { Timestamp.rfc3339(Self.start + $0) }
         #expect(try find(files) { ($0.since, $0.until) = (times[0], times[1]) } == [2, 3, 4])
     }
@@ -101,7 +102,7 @@ import Testing
         let files = try write((0..<40).map { Made(request: put("/k/\($0)")) }, fileBytes: 2048)
         #expect(files.count > 5 && files.last == fixture.root + "/sinks/audit/audit.jsonl")
         #expect(try find(files) { _ in } == Array(0..<40))
-        #expect(try find(files) { $0.prefix = "/k/1" } == [1] + Array(10..<20))
+        #expect(try find(files) { $0.prefix = Array("/k/1".utf8) } == [1] + Array(10..<20))
         let since = Timestamp.rfc3339(Self.start + 30)
         #expect(try find(files) { $0.since = since } == Array(30..<40))
         // However the files are named on the command line, each is read once, the oldest first.

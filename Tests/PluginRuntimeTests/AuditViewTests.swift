@@ -2,6 +2,7 @@
 // records and reports written by hand.
 
 import Foundation
+import MoonraftAuditView
 import Testing
 
 @testable import MoonraftPluginRuntime
@@ -113,7 +114,7 @@ import Testing
         }
         #expect(try found { $0.id = "1" } == ["1", "m/1"])
         #expect(try found { $0.plugin = "q" } == ["11", "5", "m/1"])
-        #expect(try found { $0.prefix = "/p/" } == ["5", "6"])
+        #expect(try found { $0.prefix = Array("/p/".utf8) } == ["5", "6"])
         #expect(try found { ($0.user, $0.isRejected) = ("u", true) } == ["6"])
         #expect(try found { ($0.user, $0.rpc) = ("u", "put") } == ["7"])
         #expect(try found { ($0.id, $0.user) = ("5", "u") } == [])

@@ -39,7 +39,7 @@ import Testing
         let line = Array(try #require(try lines([.of(put(key))], "level = 'keys'").first).utf8)
         let found = ["/a/", key, "/b/"].map { prefix in
             var query = AuditQuery()
-            query.prefix = prefix
+            query.prefix = Array(prefix.utf8)
             return line.withUnsafeBytes(AuditMatcher(query).fits)
         }
         #expect(found == [true, true, false])

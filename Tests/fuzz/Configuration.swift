@@ -1,6 +1,7 @@
 // What operators write.
 
 import Moonraft
+import MoonraftAuditView
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftText

@@ -1,5 +1,6 @@
 // JSON, tokens, audit files, times, and what moonctl reads.
 
+import MoonraftAuditView
 import MoonraftHTTPClient
 import NIOCore
 import NIOEmbedded
@@ -87,12 +88,16 @@ private func auditHarness() throws -> Harness {
         try check(bytes(record).withUnsafeBytes { chain.append($0, to: file) })
         file.add("\n")
     }
-    var queries = [AuditQuery](repeating: AuditQuery(), count: 4)
-    (queries[0].user, queries[0].since, queries[1].prefix) = ("alice", "2023", "/a")
+    var queries = [AuditQuery](repeating: AuditQuery(), count: 6)
+    (queries[0].user, queries[0].since, queries[1].prefix) = ("alice", "2023", Array("/a".utf8))
     (queries[2].plugin, queries[3].isRejected) = ("p", true)
+    (queries[4].isWrite, queries[5].revisions) = (true, [7])
     return Harness("audit file", seeds: [file.copy]) { input in
         try write(input, to: path)
-        for query in queries { try? AuditSearch(query).search([path]) { _ in } }
+        for search in queries.map(AuditSearch.init) {
+            try? search.search([path]) { _ in }
+            _ = try? search.newest(in: path, maximumLines: 2, maximumBytes: 4096) { false }
+        }
         let lines = input.split(separator: 0x0A).map(Array.init)
         for row in AuditView.rows(lines) { _ = (AuditView.line(row), AuditView.details(row)) }
         for line in lines { _ = try? RecordedRequest(audit: MoonraftText.JSONValue.parse(line), place: "file") }

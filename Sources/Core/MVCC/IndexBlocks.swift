@@ -7,7 +7,8 @@
 //     record size, checksum
 //
 // Numbers are varints. The key is the first `shared` bytes of the previous key, followed by the tail. Of an older
-// version the index knows only the revision and whether it is a tombstone, so its version is 0 or 1.
+// version the index knows only the revision, the length of the value, and whether it is a tombstone. Its item describes
+// a record with these and with the version 0 or 1.
 
 import MoonraftKVCodec
 
@@ -40,7 +41,9 @@ extension KeyIndex {
                         (block, capacity) = (.allocate(byteCount: room, alignment: 1), room)
                         cursor = RawCursor(block)
                     }
-                    cursor.item(shared, tail, age < newest.older.count ? KeyEntry(newest.older[age]) : newest)
+                    let entry =
+                        age < newest.older.count ? KeyEntry(newest.older[age], keyLength: shared + tail.count) : newest
+                    cursor.item(shared, tail, entry)
                     (shared, tail) = (shared + tail.count, tail.after(tail.count))
                 }
             }
@@ -51,10 +54,11 @@ extension KeyIndex {
 }
 
 extension KeyEntry {
-    fileprivate init(_ old: KeyVersion) {
-        self.init(
-            revision: old.revision, create: old.revision.main, version: old.isTombstone ? 0 : 1, lease: 0, recordSize: 0
-        )
+    fileprivate init(_ old: KeyVersion, keyLength: Int) {
+        let main = old.revision.main
+        let size =
+            dataFieldSize(keyLength) + 2 * int64FieldSize(main) + int64FieldSize(1) + dataFieldSize(old.valueLength)
+        self.init(revision: old.revision, create: main, version: old.isTombstone ? 0 : 1, lease: 0, recordSize: size)
     }
 }
 
@@ -125,6 +129,7 @@ package struct IndexLoader {
         if key.count < keyLength { key.append(contentsOf: repeatElement(0, count: keyLength - key.count)) }
 
         let index = contents.index
+        var replacedBytes = 0
         key.withUnsafeMutableBytes { [keyLength] all in
             UnsafeMutableRawBufferPointer(rebasing: all[shared...]).copyMemory(from: tail)
             let key = UnsafeRawBufferPointer(rebasing: all[..<keyLength])
@@ -134,6 +139,7 @@ package struct IndexLoader {
             }
             let place = end ?? index.locate(key).place
             if isKnown {
+                if place.entry.isLive { replacedBytes = Int(place.entry.recordSize) }
                 index.replace(
                     place, revision: revision, create: create, version: version, lease: lease, recordSize: size,
                     checksum: checksum)
@@ -144,7 +150,7 @@ package struct IndexLoader {
                 )
             }
         }
-        contents.note(revision, lease: lease, growth: version == 0 ? 0 : size)
+        contents.note(revision, lease: lease, growth: (version == 0 ? 0 : size) &- replacedBytes)
         return true
     }
 }

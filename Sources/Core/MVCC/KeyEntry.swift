@@ -35,7 +35,6 @@ struct KeyEntry {
 
     @inline(__always) var isLive: Bool { version != 0 }
     @inline(__always) var revision: Revision { Revision(main: modMain, sub: Int64(modSub)) }
-    @inline(__always) var newest: KeyVersion { KeyVersion(revision: revision, isTombstone: !isLive) }
     @inline(__always) var metadata: KeyMetadata {
         KeyMetadata(
             createRevision: createMain, modRevision: modMain, modSub: Int64(modSub),
@@ -50,11 +49,19 @@ struct KeyEntry {
         isLive ? LiveTotal(keys: 1, bytes: keyLength &+ metadata.valueLength(keyLength: keyLength)) : LiveTotal()
     }
 
+    @inline(__always) func newest(keyLength: Int) -> KeyVersion {
+        KeyVersion(
+            revision: revision, isTombstone: !isLive,
+            valueLength: isLive ? metadata.valueLength(keyLength: keyLength) : 0)
+    }
+
     /// The version that a read at main revision `main` sees; it may be a tombstone.
-    @inline(__always) func version(at main: Int64) -> KeyVersion? {
-        if modMain <= main { return newest }
+    @inline(__always) func version(at main: Int64) -> (revision: Revision, isTombstone: Bool)? {
+        if modMain <= main { return (revision, !isLive) }
         let count = older.count(upTo: main)
-        return count == 0 ? nil : older[count &- 1]
+        if count == 0 { return nil }
+        let version = older[count &- 1]
+        return (version.revision, version.isTombstone)
     }
 
     // MARK: The form in a leaf

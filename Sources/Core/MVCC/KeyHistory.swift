@@ -1,17 +1,20 @@
 // The older versions of a key, oldest first, in a block of the arena:
 //
-//    0 first UInt32     4 count UInt32     8 capacity UInt32     12 items of 12 bytes {main UInt64, sub UInt32}
+//    0 first UInt32     4 count UInt32     8 capacity UInt32     12 items of 16 bytes
 //
-// An item holds only the revision; everything else is in the record. The highest bit of `main` marks a tombstone.
+// An item is {main UInt64, sub UInt32, value length UInt32}; everything else is in the record. The highest bit of `main`
+// marks a tombstone.
 // Example: put at 5, put at 7, delete at 9, put at 12. The entry is {mod 12, create 12, version 1}, and the items are
 // 5, 7, 9 (tombstone).
 //
 // The items begin at `first`, so compaction can remove a long history in small steps without moving the rest.
 
-/// A version of a key in the history.
-struct KeyVersion: Equatable {
-    var revision: Revision
-    var isTombstone: Bool
+/// A version of a key, without its value.
+package struct KeyVersion: Equatable, Sendable {
+    package var revision: Revision
+    package var isTombstone: Bool
+    /// 0 for a tombstone.
+    package var valueLength: Int
 }
 
 /// A view of a history. A change may move the block, so the caller must write the entry back to its leaf.
@@ -23,7 +26,7 @@ struct KeyHistory {
     }
 
     private static let itemsOffset = 12
-    private static let itemSize = 12
+    private static let itemSize = 16
 
     /// Nil when there are no older versions.
     private var header: UnsafeMutablePointer<Header>?
@@ -43,7 +46,9 @@ struct KeyHistory {
         let item = Self.item(header, position)
         let main = item.loadUnaligned(as: Int64.self)
         let sub = item.load(fromByteOffset: 8, as: UInt32.self)
-        return KeyVersion(revision: Revision(main: main & .max, sub: Int64(sub)), isTombstone: main < 0)
+        return KeyVersion(
+            revision: Revision(main: main & .max, sub: Int64(sub)), isTombstone: main < 0,
+            valueLength: Int(item.load(fromByteOffset: 12, as: UInt32.self)))
     }
 
     /// The number of versions with a main revision <= `main`.
@@ -65,6 +70,7 @@ struct KeyHistory {
         let item = Self.item(block, Int(block.pointee.count))
         item.storeBytes(of: version.isTombstone ? revision.main | .min : revision.main, as: Int64.self)
         item.storeBytes(of: UInt32(truncatingIfNeeded: revision.sub), toByteOffset: 8, as: UInt32.self)
+        item.storeBytes(of: UInt32(truncatingIfNeeded: version.valueLength), toByteOffset: 12, as: UInt32.self)
         block.pointee.count &+= 1
         header = block
     }

@@ -157,7 +157,7 @@ final class KeyIndex {
         let keyLength = place.leaf.keyLength(place.position)
         let delta = entry.total(keyLength: keyLength) &- old.total(keyLength: keyLength)
         entry.older = old.older
-        entry.older.append(old.newest, &arena)
+        entry.older.append(old.newest(keyLength: keyLength), &arena)
         olderCount &+= 1
         place.leaf.setEntry(place.position, entry, &arena)
         if delta != LiveTotal() { addLive(delta) }

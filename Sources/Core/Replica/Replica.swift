@@ -164,6 +164,7 @@ package final class Replica {
             respond(waiter, .leaseKeys(machine.leaseKeys(id, atMost: limit)))
         case .leaseAccess(let id, let user, let waiter):
             respond(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
+        case .dryRun(let entry, let waiter): respond(waiter, .dryRun(installing == nil ? machine.dryRun(entry) : nil))
         case .leases(let user, let waiter): respond(waiter, .leases(machine.leaseIDs(for: user)))
         case .nextLeases(let limit, let waiter):
             respond(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))

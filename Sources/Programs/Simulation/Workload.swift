@@ -157,7 +157,7 @@ extension Simulation {
         case .rejected(let error):
             checker.rejected(operation, error)
             trace.write(now, "#\(number) rejected: \(error)")
-        case .leaseKeys, .leaseAccess, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
+        case .leaseKeys, .leaseAccess, .dryRun, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
             .committedToBackend, .defragmented:
             break
         }

@@ -29,12 +29,13 @@ struct Moonctl: AsyncParsableCommand {
               128  wrong arguments
             """,
         subcommands: [
-            AlarmCommands.self, AuthCommands.self, CallCommand.self, CompactionCommand.self, ContextCommands.self,
+            AlarmCommands.self, AuditCommand.self, AuthCommands.self, CallCommand.self, CompactionCommand.self,
+            ContextCommands.self,
             DefragCommand.self, DelCommand.self, EditCommand.self, ElectCommand.self, EndpointCommands.self,
-            ExportCommand.self, GetCommand.self, ImportCommand.self, LeaseCommands.self,
+            ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
-            UserCommands.self, VersionCommand.self, WatchCommand.self,
+            UsageCommand.self, UserCommands.self, VersionCommand.self, WatchCommand.self,
         ])
 
     @OptionGroup(title: "Global options") var global: GlobalFlags

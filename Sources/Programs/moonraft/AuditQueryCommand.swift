@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
+import MoonraftAuditView
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftTOML
@@ -120,13 +121,9 @@ struct AuditQueryCommand: ParsableCommand {
 
     private func makeQuery() throws -> AuditQuery {
         var query = AuditQuery()
-        // Users often paste the whole end of an error message.
-        query.id = id.map { text in
-            let start = text.hasPrefix("[id ") ? text.dropFirst(4) : text[...]
-            return String(start.hasSuffix("]") ? start.dropLast() : start)
-        }
+        query.id = id.map(AuditQuery.id(in:))
         query.user = user
-        query.prefix = prefix
+        query.prefix = prefix.map { Array($0.utf8) }
         query.rpc = rpc
         if let name = query.rpc, RPCKind(name: name) == nil {
             let names = RPCKind.allCases.map { "\($0.name)" }.joined(separator: ", ")

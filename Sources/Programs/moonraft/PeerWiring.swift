@@ -90,6 +90,10 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     var counters: [PeerCounters] { current?.counters ?? [] }
 
+    func serveQueries(_ handler: @escaping PeerQueryHandler) { current?.serveQueries(handler) }
+
+    func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]>? { current?.queryAll(query) }
+
     /// What this member knows about its cluster now.
     var backupView: BackupView {
         BackupView(

@@ -77,6 +77,7 @@ final class RunningNode {
         var serving = APIOptions(settings)
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
+        serving.queryPeers = { wiring.queryAll($0) }
         let backups = ScheduledBackups(settings, node, peers)
         self.backups = backups
         serving.otherMetrics = { [tls, peerTLS] out in
@@ -89,6 +90,7 @@ final class RunningNode {
             configuration: RPCServerConfiguration(settings), loopCount: loops, policy: policy,
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
+        peers.serveQueries(server.peerQueryHandler)
         node.start(
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
             pluginsChanged: sharedPlugins.follow, observer: policy.record,

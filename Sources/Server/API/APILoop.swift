@@ -16,13 +16,15 @@ final class APILoop {
     private let auth: AuthService
     private let election: ElectionService
     private let plugins: PluginService
+    private let inspection: InspectionService
     private let timers: TimerService?
     private let console: ConsoleFeed?
 
     /// - Parameter console: nil while the console is switched off.
     init(
         _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
-        _ console: ConsoleFeed?, _ collector: MetricsCollector, _ admin: PluginAdministration?
+        _ console: ConsoleFeed?, _ collector: MetricsCollector, _ admin: PluginAdministration?,
+        _ reporter: MemberReporter
     ) {
         let eventLoop = context.loop.eventLoop
         metrics = MetricsPage(eventLoop) { collector.collect(on: eventLoop) }
@@ -38,6 +40,7 @@ final class APILoop {
         auth = AuthService(path, passwords)
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
+        inspection = InspectionService(context, rangeThread, reporter)
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
         context.loop.availability = { [status = context.status] in
             ServerLoop.Availability(
@@ -125,6 +128,12 @@ final class APILoop {
         case .pluginReload: path.administrative(auditsItself: plugins.canReload, plugins.reload)
         case .call: path.unary(ProcedureService.call)
         case .importData: path.unary(Migration.step)
+        case .dryRun: path.unary(DryRunCall.serve)
+        case .history: path.unary(inspection.history)
+        case .usage: path.unary(inspection.usage)
+        case .auditSearch: path.administrative(inspection.audit)
+        case .memberPlugins: path.administrative(inspection.plugins)
+        case .consoleViewer: path.unary(ConsoleViewer.serve)
         case .consoleFigures, .consoleActivity:
             path.handled { [path, console] _ in ConsoleCall(path, console, method) }
         }

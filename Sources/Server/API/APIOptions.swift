@@ -1,6 +1,7 @@
 // Settings of the API.
 
 import MoonraftMetrics
+import MoonraftPeering
 import NIOCore
 
 /// Limits and options of the API. Names in brackets are the settings that replace a value in a running server; their
@@ -41,6 +42,8 @@ package struct APIOptions: Sendable {
     package var droppedLogLines: @Sendable () -> Int = { 0 }
     /// Writes the metrics of components that this module does not know, such as TLS and backups.
     package var otherMetrics: @Sendable (inout Exposition) -> Void = { _ in }
+    /// Sends a query to all other members. Returns nil if there is no transport.
+    package var queryPeers: @Sendable ([UInt8]) -> EventLoopFuture<[PeerQueryResponse]>? = { _ in nil }
     /// The maximum number of keys that a range may examine on the event loop. Larger ranges go to the range thread.
     package var maxLoopRangeKeys: Int64 = 2_000
 

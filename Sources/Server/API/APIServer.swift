@@ -14,6 +14,8 @@ import Synchronization
 /// The gRPC and HTTP server of a node.
 package final class APIServer: Sendable {
     package let rpc: RPCServer
+    /// Responds to the queries of other members.
+    package let peerQueryHandler: PeerQueryHandler
     private let group: MultiThreadedEventLoopGroup
     private let node: Node
     private let options: APIOptions
@@ -59,6 +61,8 @@ package final class APIServer: Sendable {
             options.http.hasConsole
             ? ConsoleFeed(node: node, options: options, policy: policy, peers: peers) : nil
         self.console = console
+        let reporter = MemberReporter(policy)
+        peerQueryHandler = { reporter.respond(to: $0, on: $1) }
         let rejections = ConnectionRefusals(logger)
         var configuration = configuration
         configuration.connectionRefused = { rejections.note($0) }
@@ -70,7 +74,7 @@ package final class APIServer: Sendable {
                     sharedCounters: sharedCounters)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
-                    collector, admin)
+                    collector, admin, reporter)
                 loops.all.append(served)
                 loop.userState = served
                 loop.loginPolicy = served.path

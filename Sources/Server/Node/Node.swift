@@ -354,6 +354,11 @@ package final class Node: Sendable {
         turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
     }
 
+    /// What an entry would do, according to the entries applied on this member.
+    package func dryRun(_ entry: [UInt8], _ waiter: any ResponseWaiter) -> Bool {
+        mailbox.offer(.dryRun(entry, waiter))
+    }
+
     /// Users and roles. `status.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 

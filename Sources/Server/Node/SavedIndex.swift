@@ -96,7 +96,7 @@ final class SavedIndex: Sendable {
         var status = stat()
         guard stat(databaseFile, &status) == 0 else { return nil }
         let time = status.st_mtim
-        return Array("moonraft index 2 \(status.st_ino) \(status.st_size) \(time.tv_sec) \(time.tv_nsec)".utf8)
+        return Array("moonraft index 3 \(status.st_ino) \(status.st_size) \(time.tv_sec) \(time.tv_nsec)".utf8)
     }
 }
 

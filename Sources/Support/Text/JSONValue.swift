@@ -57,6 +57,16 @@ package enum JSONValue: Sendable {
         }
     }
 
+    package var integer: Int64? {
+        if case .integer(let value) = self { return value }
+        return nil
+    }
+
+    package var boolean: Bool? {
+        if case .boolean(let value) = self { return value }
+        return nil
+    }
+
     package var items: [JSONValue]? {
         if case .array(let items) = self { return items }
         return nil

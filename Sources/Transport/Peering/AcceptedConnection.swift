@@ -1,4 +1,4 @@
-// A connection that a peer has dialled. After the handshake it carries messages or a snapshot.
+// A connection that a peer has dialled. After the handshake it carries messages, a snapshot or a query.
 
 import MoonraftRaftCore
 import MoonraftReplica
@@ -17,6 +17,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         /// Carries the messages that overtake those of the peer's first connection (`ControlLink`).
         case control
         case snapshot(SnapshotReceiver)
+        /// Waits for the peer's query, and then for the host's response.
+        case query(isAsked: Bool)
         /// This side is done. The other side closes the connection, or the sweep does.
         case ending(since: NIODeadline)
         case closed
@@ -49,7 +51,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     /// Whether the connection counts towards the limit on unfinished handshakes.
     var isPending: Bool {
         switch state {
-        case .handshaking, .resolving, .deciding, .ending: true
+        case .handshaking, .resolving, .deciding, .query, .ending: true
         case .messages, .control, .snapshot, .closed: false
         }
     }
@@ -65,6 +67,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         case (.messages, .hello): receivedRepeatedHello(payload, connection)
         case (.messages, .ping), (.control, .ping): if payload.count == 8 { pong(Array(payload), connection) }
         case (.snapshot(let receiver), _): receiver.received(kind, payload)
+        case (.query(isAsked: false), .query): receivedQuery(Array(payload), connection)
         default: violation("unexpected frame of kind \(kind)", connection)
         }
     }
@@ -83,6 +86,16 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             arrived.append(message)
         } catch {
             violation("malformed message: \(error)", connection)
+        }
+    }
+
+    private func receivedQuery(_ query: [UInt8], _ connection: PeerConnection) {
+        guard let respond = hub.queryHandler else { return connection.close("this member is starting") }
+        state = .query(isAsked: true)
+        respond(query, context.loop).assumeIsolated().whenSuccess { [self] response in
+            guard case .query = state else { return }
+            state = .ending(since: .now())
+            connection.sendLast(.queryResponse, response, reason: "query served")
         }
     }
 
@@ -180,7 +193,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     }
 
     private func admit(_ hello: Hello, _ connection: PeerConnection) {
-        if hello.purpose == .lookup || hello.purpose == .control { return welcome(hello, connection) }
+        if [.lookup, .control, .query].contains(hello.purpose) { return welcome(hello, connection) }
         state = .deciding(hello, handshake: hub.ask(hello, for: self))
     }
 
@@ -236,16 +249,18 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             hub.messagesBegin(from: hello.sender, on: self)
             connection.send(.welcome, welcome.encoded())
             context.inbox.receivedHello(hello.sender)
-        case .control:
+        case .control, .query:
             // The host has checked the data directory of this very process for its first connection.
             guard let first = hub.sender(sender), first.run == run, case .messages = first.state else {
                 let text = "\(hello.sender.description) has no connection for messages"
                 return reject(Rejection(code: .waiting, message: text), purpose: hello.purpose, sender)
             }
-            first.control?.close("replaced by a newer connection")
-            first.control = connection
-            peerID = sender
-            state = .control
+            if hello.purpose == .control {
+                first.control?.close("replaced by a newer connection")
+                first.control = connection
+                peerID = sender
+            }
+            state = hello.purpose == .control ? .control : .query(isAsked: false)
             connection.send(.welcome, welcome.encoded())
         case .snapshot:
             peerID = sender
@@ -310,6 +325,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             if connection.lastReadAt + context.configuration.idleTimeout <= now {
                 connection.close("nothing arrived for too long")
             }
+        case .query:
+            if acceptedAt + context.configuration.queryTimeout <= now { connection.close("the query took too long") }
         case .snapshot(let receiver): receiver.sweep(now: now)
         case .ending(let since):
             if since + context.configuration.handshakeTimeout <= now { connection.close("ended") }
@@ -351,7 +368,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             }
         case .control: deliver()
         case .snapshot(let receiver): receiver.closed(reason)
-        case .resolving, .ending, .closed: break
+        case .resolving, .query, .ending, .closed: break
         }
         control?.close(reason)
         state = .closed

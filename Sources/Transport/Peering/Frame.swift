@@ -36,6 +36,9 @@ enum FrameKind: UInt8 {
     case snapshotDigests = 15
     /// No payload. The receiver already has the next block of the file.
     case snapshotKeep = 16
+    /// What the dialler asks on a connection for a query, and the acceptor's response. Only the hosts interpret them.
+    case query = 17
+    case queryResponse = 18
 }
 
 /// Why bytes are not a valid frame.

@@ -3,8 +3,8 @@
 //   offset 0   "MRPEER"
 //   offset 6   protocol version, 2 bytes little endian, currently 1
 //   offset 8…  a protobuf message, so that later versions can add to it:
-//              1 purpose (1 messages, 2 snapshot, 3 lookup, 4 control)   2 cluster id   3 sender's member id
-//              4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
+//              1 purpose (1 messages, 2 snapshot, 3 lookup, 4 control, 5 query)   2 cluster id
+//              3 sender's member id   4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
 //              8 lowest product version   9 cluster token   10 plugin digest
 //              14 incarnation of the data directory   15 random number of this run of the process
 //              16 does not participate yet   17 known incarnations* {1 member id, 2 incarnation}
@@ -23,7 +23,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 
 /// The purpose of a connection.
-enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup, control }
+enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup, control, query }
 
 /// Why a connection is refused. The numbers are part of the protocol.
 enum RejectionCode: UInt64 {

@@ -63,6 +63,10 @@ package struct PeerConfiguration: Sendable {
     /// How long a removed member stays connected, so that it can learn of its removal.
     package var removalGrace = TimeAmount.seconds(2)
 
+    /// Longest time from dialling for a query until its response, and the largest response.
+    package var queryTimeout = TimeAmount.seconds(4)
+    package var maxQueryResponseBytes = 16 << 20
+
     package var snapshotChunkBytes = 256 << 10
     /// Highest rate of one snapshot transfer (`peers.snapshot-rate`). `SnapshotPace` lowers it or lifts it.
     package var snapshotBytesPerSecond = 1 << 40

@@ -35,6 +35,7 @@ final class PeerHub: @unchecked Sendable {
     /// Nil while a snapshot arrives, and once the file of an interrupted transfer has been removed.
     private var partialSnapshotUnusedSince: NIODeadline? = .now()
     private var sweeper: RepeatedTask?
+    var queryHandler: PeerQueryHandler?
 
     /// How often timeouts are checked.
     private static let sweepInterval = TimeAmount.milliseconds(100)
@@ -234,6 +235,14 @@ final class PeerHub: @unchecked Sendable {
         }
         outgoingSnapshots[number] = sender
         sender.start()
+    }
+
+    func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]> {
+        let responses = members.map { member in
+            let url = links[member.id].flatMap { $0.counters[.isActive] == 1 ? $0.url : nil }
+            return PeerQuery(query, to: name(member.id), at: url, context: context).response
+        }
+        return EventLoopFuture.whenAllSucceed(responses, on: context.loop)
     }
 
     func paceSnapshots(_ pace: SnapshotPace) {

@@ -53,7 +53,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var bytesSincePing = 0
     private var bytesBeforePing = 0
     /// The URL of the current connection.
-    private var url = ""
+    private(set) var url = ""
     /// Exists while the connection is open, unless the peer is too old for it.
     private var control: ControlLink?
 

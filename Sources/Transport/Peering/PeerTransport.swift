@@ -140,6 +140,17 @@ package final class PeerTransport: Sendable {
         loop.execute { [hub] in hub.paceSnapshots(pace) }
     }
 
+    /// Lets other members query this one. Their queries fail until then.
+    package func serveQueries(_ handler: @escaping PeerQueryHandler) {
+        loop.execute { [hub] in hub.queryHandler = handler }
+    }
+
+    /// Asks all other members at once. The future succeeds within `PeerConfiguration.queryTimeout`, with a response or a
+    /// failure for each.
+    package func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]> {
+        loop.flatSubmit { [hub] in hub.queryAll(query) }
+    }
+
     /// The counters of all peers, sorted by id.
     package var counters: [PeerCounters] { queues.counters }
 

@@ -375,6 +375,12 @@ package nonisolated struct Moonraftpb_PluginListResponse: @unchecked Sendable {
     set {_uniqueStorage()._packages = newValue}
   }
 
+  /// The set to which a rollback returns; 0 for none.
+  package var previous: UInt64 {
+    get {_storage._previous}
+    set {_uniqueStorage()._previous = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -911,7 +917,7 @@ nonisolated extension Moonraftpb_PluginListRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PluginListResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}sets\0\u{1}head\0\u{1}active\0\u{1}activation\0\u{1}pending\0\u{1}ended\0\u{1}packages\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}sets\0\u{1}head\0\u{1}active\0\u{1}activation\0\u{1}pending\0\u{1}ended\0\u{1}packages\0\u{1}previous\0")
 
   fileprivate class _StorageClass {
     var _header: Etcdserverpb_ResponseHeader? = nil
@@ -922,6 +928,7 @@ nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, Swif
     var _pending: Moonraftpb_PluginActivation? = nil
     var _ended: [Moonraftpb_PluginActivation] = []
     var _packages: [String] = []
+    var _previous: UInt64 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -940,6 +947,7 @@ nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, Swif
       _pending = source._pending
       _ended = source._ended
       _packages = source._packages
+      _previous = source._previous
     }
   }
 
@@ -966,6 +974,7 @@ nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, Swif
         case 6: try { try decoder.decodeSingularMessageField(value: &_storage._pending) }()
         case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._ended) }()
         case 8: try { try decoder.decodeRepeatedStringField(value: &_storage._packages) }()
+        case 9: try { try decoder.decodeSingularUInt64Field(value: &_storage._previous) }()
         default: break
         }
       }
@@ -1002,6 +1011,9 @@ nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, Swif
       if !_storage._packages.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._packages, fieldNumber: 8)
       }
+      if _storage._previous != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._previous, fieldNumber: 9)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1019,6 +1031,7 @@ nonisolated extension Moonraftpb_PluginListResponse: SwiftProtobuf.Message, Swif
         if _storage._pending != rhs_storage._pending {return false}
         if _storage._ended != rhs_storage._ended {return false}
         if _storage._packages != rhs_storage._packages {return false}
+        if _storage._previous != rhs_storage._previous {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -80,12 +80,15 @@ class Browser:
             self.send(domain + ".enable")
         self.resize(width, height)
 
-    def send(self, method, timeout=20, **parameters):
+    def _post(self, method, **parameters):
         self._number += 1
         message = {"id": self._number, "method": method, "params": parameters}
         if self._session:
             message["sessionId"] = self._session
         os.write(self._input, json.dumps(message).encode() + b"\0")
+
+    def send(self, method, timeout=20, **parameters):
+        self._post(method, **parameters)
         deadline, number = time.monotonic() + timeout, self._number
         while True:
             answer = self._next(deadline)
@@ -111,6 +114,9 @@ class Browser:
             self.complaints.append(details.get("exception", {}).get("description") or details["text"])
         elif event.get("method") == "Log.entryAdded" and parameters["entry"]["level"] == "error":
             self.complaints.append("%(text)s %(url)s" % dict({"url": ""}, **parameters["entry"]))
+        elif event.get("method") == "Page.javascriptDialogOpening":
+            # The question before a page with unsaved text is left.
+            self._post("Page.handleJavaScriptDialog", accept=True)
         elif event.get("method") == "Fetch.requestPaused":
             self._answer(parameters)
 
@@ -127,11 +133,8 @@ class Browser:
         headers = {"Content-Type": mimetypes.guess_type(name)[0] + "; charset=utf-8",
                    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
                                               "connect-src 'self'"}
-        self._number += 1
-        message = {"id": self._number, "method": "Fetch.fulfillRequest", "sessionId": self._session, "params": {
-            "requestId": paused["requestId"], "responseCode": 200, "body": body,
-            "responseHeaders": [{"name": name, "value": value} for name, value in headers.items()]}}
-        os.write(self._input, json.dumps(message).encode() + b"\0")
+        self._post("Fetch.fulfillRequest", requestId=paused["requestId"], responseCode=200, body=body,
+                   responseHeaders=[{"name": name, "value": value} for name, value in headers.items()])
 
     def open(self, url):
         self.send("Page.navigate", url=url)

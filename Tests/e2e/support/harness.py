@@ -230,9 +230,9 @@ def run_to_end(server, timeout=15):
         return None, output.decode(errors="replace")
 
 
-def run(command, stdin=None, env=None, timeout=20, check=True):
-    """Runs a command to its end; returns the completed process with text output."""
-    done = subprocess.run([str(c) for c in command], input=stdin, capture_output=True, text=True, timeout=timeout,
+def run(command, stdin=None, env=None, timeout=20, check=True, text=True):
+    """Runs a command to its end; returns the completed process."""
+    done = subprocess.run([str(c) for c in command], input=stdin, capture_output=True, text=text, timeout=timeout,
                           env=dict(os.environ, **(env or {})))
     if check and done.returncode != 0:
         raise AssertionError("%s -> %d\n%s%s" % (" ".join(map(str, command)), done.returncode, done.stdout, done.stderr))

@@ -87,6 +87,10 @@ package struct Method: Sendable {
     package static let pluginActivate = Method("Plugins/Activate", .write, in: "moonraftpb")
     package static let pluginList = Method("Plugins/List", .read, in: "moonraftpb", needsLeader: false)
     package static let pluginGetPiece = Method("Plugins/GetPiece", .read, in: "moonraftpb", needsLeader: false)
+    package static let dryRun = Method("Inspection/DryRun", .read, in: "moonraftpb")
+    package static let history = Method("Inspection/History", .read, in: "moonraftpb")
+    package static let usage = Method("Inspection/Usage", .read, in: "moonraftpb", needsLeader: false)
+    package static let audit = Method("Inspection/Audit", .read, in: "moonraftpb", needsLeader: false)
     static let pluginStatus = Method("Plugins/Status", .read, in: "moonraftpb", needsLeader: false)
     static let pluginReload = Method("Plugins/Reload", .idempotentWrite, in: "moonraftpb", needsLeader: false)
 }

@@ -14,6 +14,8 @@ package enum ReplicaInput: Sendable {
     case leaseKeys(Int64, atMost: Int, any ResponseWaiter)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
     case leaseAccess(Int64, user: AuthName, any ResponseWaiter)
+    /// Checks an entry against the applied state, without proposing it.
+    case dryRun([UInt8], any ResponseWaiter)
     /// The ids of all leases. The user is nil while authentication is off.
     case leases(for: AuthName?, any ResponseWaiter)
     /// The leases that expire next, as this member knows them.

@@ -28,6 +28,8 @@ package enum ReplicaResponse: Sendable {
     /// Nil when the lease does not exist.
     case leaseKeys(LeaseKeys?)
     case leaseAccess(isAllowed: Bool)
+    /// Nil while the member installs a snapshot.
+    case dryRun(DryRunResult?)
     /// Nil when the user lacks permission to list them.
     case leases([Int64]?)
     /// Nil unless this member is the leader.

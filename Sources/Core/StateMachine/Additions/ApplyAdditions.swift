@@ -74,7 +74,7 @@ extension StateMachine {
     }
 
     /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `corrupt`, `noSpace`.
-    private func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts) throws(ApplyError) {
+    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts) throws(ApplyError) {
         for lease in leases where lease.ttlSeconds > configuration.maximumLeaseTTLSeconds { throw .leaseTTLTooLarge }
         let revoked = command.kind == .leaseRevoke ? try NumberFields(command.body)[1] : 0
         for write in writes where write.lease != 0 {

@@ -40,6 +40,12 @@ struct KeySpans: Equatable, Sendable {
         ends.append(bytes.count)
     }
 
+    /// The ranges in ascending order, in the form of requests.
+    var ranges: [(key: [UInt8], rangeEnd: [UInt8])] {
+        let bounds = zip([0] + ends, ends).map { Array(bytes[$0..<$1]) } + [[0]]
+        return stride(from: 0, to: ends.count, by: 2).map { (bounds[$0], bounds[$0 + 1]) }
+    }
+
     /// Whether every key of a range belongs to the set. A range that selects nothing because its end is not after its
     /// start counts like its start alone, as in etcd.
     func covers(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> Bool {

@@ -35,7 +35,7 @@ extension StateMachine {
         return try evaluate(requirements, kind, body, try WritePlan(self, kind, body, additions))
     }
 
-    private func evaluate(
+    func evaluate(
         _ encoded: UnsafeRawBufferPointer, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, _ known: WritePlan?
     ) throws(ApplyError) -> (unmet: [Int], forbids: Bool) {
         let requirements = try RequirementView.all(in: encoded)

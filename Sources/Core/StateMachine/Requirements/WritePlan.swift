@@ -13,6 +13,8 @@ struct WritePlan {
     private var own: [(path: String, operation: Operation)] = []
     /// All writes that plugins have added, and whether each one runs.
     private var additions: [(write: AddedWrite, runs: Bool)] = []
+    /// False if the command is a transaction that takes its failure branch.
+    private(set) var succeeds = true
 
     /// Call it outside a transaction of the store.
     ///
@@ -31,6 +33,7 @@ struct WritePlan {
             machine.store.begin(reader: machine.reader)
             machine.evaluate(request, &branches)
             machine.store.commit(reason: .client)
+            succeeds = branches[0]
             var rest = branches[...]
             add(request, &rest, at: "")
         case .leaseRevoke:
@@ -38,7 +41,7 @@ struct WritePlan {
         default: break
         }
         guard let writes = additions?.writes, !writes.isEmpty else { return }
-        let paths = Set(own.map(\.path))
+        let paths = paths
         self.additions = writes.map { ($0, $0.path.isEmpty || paths.contains($0.path)) }
     }
 
@@ -55,8 +58,16 @@ struct WritePlan {
         }
     }
 
+    /// The paths of the command's own operations that run.
+    var paths: Set<String> { Set(own.map(\.path)) }
+
     /// The added writes that run.
     var added: [AddedWrite] { additions.filter(\.runs).map(\.write) }
+
+    /// The puts of the command that run.
+    var puts: [PutRequestView] {
+        own.compactMap { if case .put(let put) = $0.operation { put } else { nil } }
+    }
 
     func runs(_ position: OperationPosition) -> Bool {
         switch position {

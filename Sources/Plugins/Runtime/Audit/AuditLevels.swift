@@ -19,7 +19,9 @@ package struct AuditLevels: Sendable {
         package init(_ level: Level) { self.level = level }
 
         fileprivate func matches(_ record: AuditRecord) -> Bool {
-            guard !rpcs.isDisjoint(with: record.request.kinds), isDenied != record.isAllowed else { return false }
+            // A rule that keeps the values of writes out of the files must do the same for their dry runs.
+            let kinds = record.request.rpc == .dryRun ? RPCSet.writes.union(RPCSet(.dryRun)) : record.request.kinds
+            guard !rpcs.isDisjoint(with: kinds), isDenied != record.isAllowed else { return false }
             let identity = record.identity
             guard users != nil || roles != nil else { return true }
             if let users, users.contains(identity.user) || (!identity.user.isEmpty && users.contains("*")) {

@@ -56,7 +56,7 @@ package final class DurableState: Sendable {
     }
 
     /// Adds to an integer, which starts at 0. Returns nil if the value is not an integer or the sum overflows.
-    package func increment(_ key: [UInt8], by amount: Int64) -> (value: Int64, isKept: Bool)? {
+    package func increment(_ key: [UInt8], by amount: Int64, keeps: Bool = true) -> (value: Int64, isKept: Bool)? {
         table.withLock { table in
             var sum = amount
             if let old = table.values[key] {
@@ -65,7 +65,7 @@ package final class DurableState: Sendable {
                 if overflow { return nil }
                 sum = result
             }
-            return (sum, Self.set(&table, key, .integer(sum)))
+            return (sum, !keeps || Self.set(&table, key, .integer(sum)))
         }
     }
 

@@ -49,8 +49,9 @@ package final class PluginRates: Sendable {
     /// - Parameters:
     ///   - limit: the maximum number of events per second in the whole cluster.
     ///   - members: members that share the limit; nil for those of the cluster.
+    ///   - counts: false only asks.
     /// - Returns: whether the event is within the limit.
-    func take(_ key: [UInt8], limit: Int64, members: Int64? = nil, _ clock: PluginClock) -> Bool {
+    func take(_ key: [UInt8], limit: Int64, members: Int64? = nil, counts: Bool = true, _ clock: PluginClock) -> Bool {
         let second = Int64(clock.now())
         return state.withLock { state in
             let key = state.counts[key] != nil || state.counts.count < Self.maximumKeys ? key : []
@@ -65,7 +66,7 @@ package final class PluginRates: Sendable {
             }
             let part = limit / max(1, members ?? Int64(state.members))
             let isWithin = count.taken < max(1, part, limit - elsewhere)
-            if isWithin { count.taken += 1 }
+            if isWithin && counts { count.taken += 1 }
             state.counts[key] = count
             return isWithin
         }

@@ -35,8 +35,7 @@ package final class PluginSharedState: Sendable {
 
     func detach(_ counters: HookCounters) {
         self.counters.withLock { state in
-            counters.add(to: &state.past)
-            state.live.removeValue(forKey: ObjectIdentifier(counters))
+            state.live.removeValue(forKey: ObjectIdentifier(counters))?.add(to: &state.past)
         }
         statistics.withLock { _ = $0.memory.removeValue(forKey: ObjectIdentifier(counters)) }
     }

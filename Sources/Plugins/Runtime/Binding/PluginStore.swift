@@ -117,5 +117,12 @@ package final class PluginStore: Sendable {
         }
     }
 
+    /// A separate store that has only this key.
+    func copy(of key: [UInt8], now: Double) -> PluginStore {
+        let copy = PluginStore()
+        if let value = get(key, now: now) { copy.set(key, value, ttl: nil, now: now) }
+        return copy
+    }
+
     package var count: Int { state.withLock { $0.index.count } }
 }

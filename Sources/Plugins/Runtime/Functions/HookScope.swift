@@ -8,6 +8,8 @@ package final class HookScope {
     weak var storeView: (any PluginStoreView)?
     /// Called on any thread when a sink that was full has capacity again.
     let onSinkRoom: (@Sendable () -> Void)?
+    /// Whether its hooks only evaluate dry runs. They then change nothing outside their VM, and are not counted.
+    let isDryRun: Bool
 
     /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
     /// suspended before it reads the store, and runs again later from the beginning
@@ -76,13 +78,15 @@ package final class HookScope {
     package private(set) var identity = PluginIdentity()
 
     package init(
-        environment: PluginEnvironment, storeView: (any PluginStoreView)?, onSinkRoom: (@Sendable () -> Void)? = nil
+        environment: PluginEnvironment, storeView: (any PluginStoreView)?, isDryRun: Bool = false,
+        onSinkRoom: (@Sendable () -> Void)? = nil
     ) {
         guard let view = moonraft_view_create() else { preconditionFailure("out of memory for a view") }
         self.view = view
         self.environment = environment
         self.storeView = storeView
         self.onSinkRoom = onSinkRoom
+        self.isDryRun = isDryRun
     }
 
     deinit { moonraft_view_destroy(view) }

@@ -154,6 +154,7 @@ final class HostFunctions {
 enum LogFunctions {
     static func log(_ level: PluginLogEntry.Level, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let message = try call.label(0, "message")
+        if context.scope.isDryRun { return }
         let plugin = context.plugin
         let limit = plugin.environment.limits.logLinesPerSecond
         guard plugin.shared.mayLog(now: context.clock.monotonic(), perSecond: limit) else { return }

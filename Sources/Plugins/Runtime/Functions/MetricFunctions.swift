@@ -54,7 +54,7 @@ final class MetricFunctions {
             }
             key.append(0xFF)
         }
-        registry.update(index, update, value, key: key)
+        if !context.scope.isDryRun { registry.update(index, update, value, key: key) }
     }
 
     // MARK: - Metrics that follow audit records

@@ -21,10 +21,10 @@ enum StateFunctions {
                 if context.scope.removeSecrets(from: &bytes) { value = .string(bytes) }
             default: throw HostError("a value of the state is a string, number or boolean")
             }
-            isKept = state.set(key, value)
+            isKept = context.scope.isDryRun || state.set(key, value)
         default:
             let amount = call.isNil(1) ? 1 : try call.integer(1, "n")
-            guard let sum = state.increment(key, by: amount) else {
+            guard let sum = state.increment(key, by: amount, keeps: !context.scope.isDryRun) else {
                 throw HostError("the value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum.value

@@ -8,12 +8,13 @@ enum StoreFunctions {
     static let maximumCount = 100_000
 
     static func store(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
-        let store = context.plugin.shared.store
         let now = context.clock.monotonic()
         let key = try call.array(0, "key")
         guard key.count <= PluginStore.maximumKeyBytes else {
             throw HostError("a store key has at most \(PluginStore.maximumKeyBytes) bytes")
         }
+        let shared = context.plugin.shared.store
+        let store = context.scope.isDryRun ? shared.copy(of: key, now: now) : shared
         func ttl(_ index: Int) throws(HostError) -> Double? {
             if call.isNil(index) { return nil }
             let ttl = try call.number(index, "ttl")
@@ -56,7 +57,8 @@ enum StoreFunctions {
         guard members ?? 1 >= 1 else { throw HostError("members must be at least 1") }
         let environment = context.plugin.environment
         let isWithin = environment.rates.take(
-            Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members, environment.clock)
+            Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members,
+            counts: !context.scope.isDryRun, environment.clock)
         context.scope.sum = isWithin ? 1 : 0
         call.push(isWithin)
     }

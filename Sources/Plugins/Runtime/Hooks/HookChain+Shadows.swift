@@ -73,7 +73,7 @@ extension HookChain {
         }
         let decision = runs ? runPart(link.shadows.count, link, &warnings) : nil
         if case .wait? = decision { return decision }
-        guard let own = runs ? lastResponse() : VersionResult(ops: before) else { return decision }
+        guard !scope.isDryRun, let own = runs ? lastResponse() : VersionResult(ops: before) else { return decision }
         for (shadow, result) in responses {
             guard let result, result.differs(from: own) else { continue }
             shadow.vm.counters.differed(hook)

@@ -100,12 +100,16 @@ package final class HookChain {
     /// Creates the VMs. If `init` fails here, although it passed the check of the set, calls follow the failure policy
     /// and the VM is created again later.
     ///
-    /// - Parameter storeView: what `kv.*` reads. It is held weakly.
-    package init(_ set: PluginSet, role: VMRole = .request, storeView: (any PluginStoreView)? = nil) {
+    /// - Parameters:
+    ///   - storeView: what `kv.*` reads. It is held weakly.
+    ///   - isDryRun: whether the hooks must have no side effects. Their decisions are then neither counted nor logged.
+    package init(
+        _ set: PluginSet, role: VMRole = .request, storeView: (any PluginStoreView)? = nil, isDryRun: Bool = false
+    ) {
         precondition(role != .events, "request hooks do not run in the events VM")
         self.set = set
         self.role = role
-        let scope = HookScope(environment: set.environment, storeView: storeView)
+        let scope = HookScope(environment: set.environment, storeView: storeView, isDryRun: isDryRun)
         self.scope = scope
         clock = set.environment.clock
         let hooks = role == .worker ? [.authn] : PluginHook.requestHooks + HookSet.scripts.hooks
@@ -339,7 +343,7 @@ package final class HookChain {
                 return nil
             }
             vm.counters.denied(hook)
-            plugin.logBounded(.warning, "request rejected", scope.described(hook, text))
+            log("request rejected", plugin, hook, text)
             if hook == .authz { return .deny(.permissionDenied) }
             return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(shown(error, hook, plugin))"))
         }
@@ -417,13 +421,13 @@ package final class HookChain {
         switch isBinding(hook, plugin) ? .enforce : plugin.mode {
         case .enforce:
             vm.counters.denied(hook)
-            plugin.logBounded(.warning, "request rejected", scope.described(hook, reason))
+            log("request rejected", plugin, hook, reason)
             note(plugin, hook, .deny, vm: vm, text: reason)
             if hook == .authz { return .deny(.permissionDenied) }
             return .deny(RPCStatus(code, "plugin \(plugin.id): \(reason)"))
         case .warn:
             warn(reason, hook, vm, &warnings)
-            plugin.logBounded(.warning, "would deny", scope.described(hook, reason))
+            log("would deny", plugin, hook, reason)
             note(plugin, hook, .wouldDeny, vm: vm, text: reason)
             return nil
         case .audit, .off, .shadow:
@@ -436,7 +440,11 @@ package final class HookChain {
     private func warn(_ reason: String, _ hook: PluginHook, _ vm: PluginVM, _ warnings: inout [String]) {
         vm.counters.warned(hook)
         warnings.append("\(vm.plugin.id): \(reason)")
-        vm.plugin.shared.warned(reason, now: clock.monotonic())
+        if !scope.isDryRun { vm.plugin.shared.warned(reason, now: clock.monotonic()) }
+    }
+
+    private func log(_ message: String, _ plugin: LoadedPlugin, _ hook: PluginHook, _ reason: String) {
+        if !scope.isDryRun { plugin.logBounded(.warning, message, scope.described(hook, reason)) }
     }
 
     func note(

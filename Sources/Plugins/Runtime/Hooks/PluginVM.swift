@@ -55,7 +55,7 @@ final class PluginVM {
         self.scope = scope
         mayRunAgain = plugin.readsStore
         functions = HostFunctions(VMContext(plugin, role: role, scope: scope, isCheck: isCheck))
-        plugin.shared.attach(counters)
+        if !scope.isDryRun { plugin.shared.attach(counters) }
     }
 
     deinit {

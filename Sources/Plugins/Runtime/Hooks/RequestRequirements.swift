@@ -48,30 +48,16 @@ package final class RequestRequirements {
         package var decisions: [DecisionRecord] = []
     }
 
-    /// Counts and logs the requirements that were not met.
-    ///
     /// - Parameter unmet: `ApplyResult.unmet`.
-    package func failed(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) -> Outcome {
+    package func outcome(_ unmet: [Int]) -> Outcome {
         var outcome = Outcome()
-        compareShadows(unmet, request, identity)
-        for position in unmet where items.indices.contains(position) {
-            let item = items[position]
+        for item in items(at: unmet) {
             let (plugin, text) = (item.plugin, item.requirement.text)
             let isBinding = plugin.mode == .enforce
             if isBinding {
-                item.counters.denied(item.hook)
                 outcome.denial = outcome.denial ?? RPCStatus(item.requirement.code, "plugin \(plugin.id): \(text)")
-            } else {
-                item.counters.warned(item.hook)
-                if plugin.mode == .warn {
-                    outcome.warnings.append("\(plugin.id): \(text)")
-                    plugin.shared.warned(text, now: plugin.environment.clock.monotonic())
-                }
-            }
-            if plugin.mode != .audit && plugin.mode != .shadow {
-                plugin.logBounded(
-                    .warning, isBinding ? "request rejected" : "would deny",
-                    HookScope.described(request, identity, item.hook, text))
+            } else if plugin.mode == .warn {
+                outcome.warnings.append("\(plugin.id): \(text)")
             }
             outcome.decisions.append(
                 DecisionRecord(
@@ -81,9 +67,28 @@ package final class RequestRequirements {
         return outcome
     }
 
+    /// Counts and logs the requirements that were not met, and returns their ``outcome(_:)``.
+    package func failed(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) -> Outcome {
+        compareShadows(unmet, request, identity)
+        for item in items(at: unmet) {
+            let (plugin, text) = (item.plugin, item.requirement.text)
+            let isBinding = plugin.mode == .enforce
+            if isBinding { item.counters.denied(item.hook) } else { item.counters.warned(item.hook) }
+            if plugin.mode == .warn { plugin.shared.warned(text, now: plugin.environment.clock.monotonic()) }
+            if plugin.mode != .audit && plugin.mode != .shadow {
+                plugin.logBounded(
+                    .warning, isBinding ? "request rejected" : "would deny",
+                    HookScope.described(request, identity, item.hook, text))
+            }
+        }
+        return outcome(unmet)
+    }
+
+    private func items(at positions: [Int]) -> [Item] { positions.filter(items.indices.contains).map { items[$0] } }
+
     /// Counts the shadows that disagree with their plugin about the write.
     private func compareShadows(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) {
-        let rejecting = Set(unmet.filter(items.indices.contains).map { items[$0].plugin.id })
+        let rejecting = Set(items(at: unmet).map(\.plugin.id))
         var compared: Set<String> = []
         for item in items {
             guard let id = item.plugin.shadowOf, compared.insert(item.plugin.id).inserted,

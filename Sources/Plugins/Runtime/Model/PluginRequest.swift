@@ -71,7 +71,8 @@ package struct PluginOp: Sendable, Equatable {
     package var result = Result.equal
     /// Compare: the number to compare with.
     package var number: Int64 = 0
-    /// In the record of a completed transaction: it is in a branch that was not taken.
+    /// In the record of a completed transaction: it is in a branch that was not taken. All operations of a dry run are
+    /// skipped.
     package var isSkipped = false
     /// In the record of a completed transaction: how many keys this delete removed.
     package var deleted: Int64?
@@ -182,6 +183,14 @@ package struct PluginRequest: Sendable, Equatable {
 
     package var isWrite: Bool { rpc.changesState || (rpc == .txn && ops.contains { $0.isWrite }) }
 
+    /// The request for the audit record of its dry run, in which no operation runs.
+    package var asDryRun: PluginRequest {
+        var request = self
+        request.rpc = .dryRun
+        for i in ops.indices { request.ops[i].isSkipped = true }
+        return request
+    }
+
     /// Whether its command writes keys, so plugins can add writes to it and have their reads checked.
     var writesKeys: Bool {
         switch rpc {
@@ -196,7 +205,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// The calls whose bindings apply. Added operations count as a transaction, and as calls of their own kind, so no
     /// policy misses them.
     var kinds: RPCSet {
-        guard ops.last?.author != nil else { return RPCSet(rpc) }
+        guard ops.last?.author != nil, rpc != .dryRun else { return RPCSet(rpc) }
         return added.reduce(RPCSet([rpc, .txn])) { $0.union(RPCSet($1.kind == .put ? .put : .deleteRange)) }
     }
 }

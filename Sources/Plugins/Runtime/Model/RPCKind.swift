@@ -14,6 +14,9 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     /// One step of a timer. Admission hooks see its writes as a transaction.
     case timer
     case importData
+    /// A write that was only evaluated. The request hooks see it as that write.
+    case dryRun
+    case auditSearch
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
     /// Not calls: the node creates these records itself.
     case pluginReload, pluginSwitch, summary
@@ -64,6 +67,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .call: "call"
         case .timer: "timer"
         case .importData: "import"
+        case .dryRun: "dry_run"
+        case .auditSearch: "audit_search"
         case .pluginUpload: "plugin_upload"
         case .pluginPush: "plugin_push"
         case .pluginActivate: "plugin_activate"
@@ -110,7 +115,7 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     ])
     /// The calls that `authz` can be bound to.
     package static let authorizable = all.subtracting(policyChanges).subtracting(
-        RPCSet([.authenticate, .timer, .importData, .pluginList, .pluginDownload, .summary]))
+        RPCSet([.authenticate, .timer, .importData, .dryRun, .auditSearch, .pluginList, .pluginDownload, .summary]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([
         .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,

@@ -64,6 +64,28 @@ package final class LineReader {
         }
     }
 
+    /// The whole lines that end last before an offset, with their own offset. Independent of ``next()``.
+    ///
+    /// - Parameter end: nil for the end of the file.
+    func lines(before end: Int?) throws(FileReading.Failure) -> (lines: [UInt8], start: Int) {
+        var info = stat()
+        guard fstat(descriptor, &info) == 0 else { throw FileReading.Failure(message: FileReading.reason(errno)) }
+        let end = end ?? Int(info.st_size)
+        while true {
+            let start = max(0, end - buffer.count)
+            let count = pread(descriptor, buffer.baseAddress, end - start, off_t(start))
+            if count < 0 && errno == EINTR { continue }
+            guard count >= 0 else { throw FileReading.Failure(message: FileReading.reason(errno)) }
+            let bytes = buffer[..<count]
+            let first = start == 0 ? 0 : bytes.firstIndex(of: 0x0A).map { $0 + 1 } ?? count
+            let last = bytes.lastIndex(of: 0x0A).map { $0 + 1 } ?? 0
+            if first < last || start == 0 {
+                return (Array(UnsafeRawBufferPointer(rebasing: bytes[first..<last])), start + first)
+            }
+            try grow()
+        }
+    }
+
     private func grow() throws(FileReading.Failure) {
         guard buffer.count < Self.maximumLine else { throw FileReading.Failure(message: "a line is too long") }
         let larger = UnsafeMutableRawBufferPointer.allocate(

@@ -9,7 +9,7 @@ package struct AuditQuery: Sendable {
     /// "" is an anonymous caller.
     package var user: String?
     /// Requests with an operation on a key below it.
-    package var prefix: String?
+    package var prefix: [UInt8]?
     /// Times as in the records.
     package var since: String?
     package var until: String?
@@ -17,11 +17,23 @@ package struct AuditQuery: Sendable {
     /// Requests that this plugin rejected, or would have rejected in another mode.
     package var plugin: String?
     package var isRejected = false
+    /// Requests that have changed something, or were rejected when they tried.
+    package var isWrite = false
+    /// Requests that have created one of these revisions.
+    package var revisions: Set<Int64> = []
 
     package init() {}
 
+    /// Users often paste the whole end of an error message: `[id m1/abc-0.5]`.
+    package static func id(in text: String) -> String {
+        let start = text.hasPrefix("[id ") ? text.dropFirst(4) : text[...]
+        return String(start.hasSuffix("]") ? start.dropLast() : start)
+    }
+
     /// Whether it filters by more than a time range.
-    var hasFieldConditions: Bool { isRejected || [id, user, prefix, rpc, plugin].contains { $0 != nil } }
+    var hasFieldConditions: Bool {
+        isRejected || isWrite || !revisions.isEmpty || prefix != nil || [id, user, rpc, plugin].contains { $0 != nil }
+    }
 }
 
 /// Finds the lines that match a query. A search reads millions of records and shows a few, so it scans the bytes of a
@@ -30,10 +42,12 @@ struct AuditMatcher {
     private let query: AuditQuery
     private let hasFieldConditions: Bool
     private let timeField = BytePattern(AuditMatcher.timeKey)
+    private let revisionField = BytePattern(AuditMatcher.revisionKey)
     /// Every matching line contains at least one of these byte strings. Empty if there is no such string.
     let marks: [[UInt8]]
 
     private static let timeKey = Array("\"time\":\"".utf8)
+    private static let revisionKey = Array("\"revision\":".utf8)
     private static let denials = ["deny", "error", "would_deny"]
 
     init(_ query: AuditQuery) {
@@ -42,18 +56,22 @@ struct AuditMatcher {
         func field(_ name: String, _ value: [UInt8]) -> [UInt8] { Array("\"\(name)\":\"".utf8) + value + [0x22] }
         if let id = query.id.map(Self.escaped) {
             marks = [id + Array("\",\"stage\"".utf8)]
+        } else if !query.revisions.isEmpty {
+            marks = [Self.revisionKey]
         } else if let user = query.user.map(Self.escaped), !user.isEmpty {
             marks = [field("user", user)]
         } else if let plugin = query.plugin.map(Self.escaped) {
             marks = [Array("{".utf8) + field("id", plugin), Array("plugin ".utf8) + plugin + Array(": ".utf8)]
         } else if query.isRejected {
             marks = [Array("\"allowed\":false".utf8)]
-        } else if let prefix = query.prefix.map(Self.escaped), !prefix.isEmpty {
+        } else if let prefix = query.prefix.map(Self.mark), !prefix.isEmpty {
             // A range can contain keys below the prefix without naming it.
             let others = ["\"range_end", "\"key_b64\"", "\"key_prefix"]
             marks = [prefix] + others.map { Array($0.utf8) }
         } else if let rpc = query.rpc.map(Self.escaped) {
             marks = [field("rpc", rpc)]
+        } else if query.isWrite {
+            marks = ["\"index\":", "\"allowed\":false", "\"outcome\":"].map { Array($0.utf8) }
         } else {
             marks = []
         }
@@ -66,28 +84,65 @@ struct AuditMatcher {
         return Array(out.copy.dropFirst().dropLast())
     }
 
+    /// The start of a prefix as a record has it. The prefix may end inside a character.
+    private static func mark(_ prefix: [UInt8]) -> [UInt8] {
+        escaped(
+            String(validating: prefix, as: UTF8.self) ?? String(decoding: prefix.prefix { $0 < 0x80 }, as: UTF8.self))
+    }
+
     /// Whether the line is a record that matches the query.
     func fits(_ line: UnsafeRawBufferPointer) -> Bool {
         guard !CheckpointSigner.isCheckpoint(line), isInTime(line) else { return false }
         if !hasFieldConditions { return true }
-        guard let record = try? JSONValue.parse(Array(line), .lenient) else { return false }
+        guard query.revisions.isEmpty || revision(in: line).map(query.revisions.contains) == true,
+            let record = try? JSONValue.parse(Array(line), .lenient)
+        else { return false }
+        if !query.revisions.isEmpty, !Self.createsRevision(record) { return false }
+        if query.isWrite, !Self.isWrite(record) { return false }
         if let id = query.id, !Self.hasID(record, id) { return false }
         // Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
         if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
         if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
         if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
-        if query.isRejected {
-            guard case .boolean(false)? = record["allowed"] else { return false }
-        }
-        guard let prefix = query.prefix.map({ Array($0.utf8) }) else { return true }
+        if query.isRejected, record["allowed"]?.boolean != false { return false }
+        guard let prefix = query.prefix else { return true }
         // With the skipped operations, both stages of a transaction match. Its decision alone would look like a write.
         return ["ops", "skipped"].contains { record[$0]?.items?.contains { Self.touches($0, prefix) } ?? false }
     }
 
     /// The record's own time is the first in its line. Times have a fixed format, so they can be compared as strings.
+    func time(in line: UnsafeRawBufferPointer) -> Slice<UnsafeRawBufferPointer>? {
+        timeField.first(in: line, from: 0).map {
+            line[($0 + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
+        }
+    }
+
+    private func revision(in line: UnsafeRawBufferPointer) -> Int64? {
+        guard let start = revisionField.first(in: line, from: 0) else { return nil }
+        let digits = line[(start + Self.revisionKey.count)...].prefix { $0 != UInt8(ascii: ",") }
+        return Int64(String(decoding: digits, as: UTF8.self))
+    }
+
+    /// A request that changes no key has the revision of an earlier one.
+    private static func createsRevision(_ record: JSONValue) -> Bool {
+        guard record["index"] != nil, record["code"]?.integer == 0 || record["applied"] != nil else { return false }
+        return record["deleted"]?.integer ?? 0 > 0
+            || (record["ops"]?.items ?? []).contains { $0["kind"]?.string == "put" }
+    }
+
+    private static func isWrite(_ record: JSONValue) -> Bool {
+        guard record["index"] != nil || record["outcome"] != nil || record["allowed"]?.boolean == false,
+            let name = record["rpc"]?.string
+        else { return false }
+        guard name == "txn" else { return writeCalls.contains(name) }
+        return ["ops", "skipped"].flatMap { record[$0]?.items ?? [] }
+            .contains { writeCalls.contains($0["kind"]?.string ?? "") }
+    }
+
+    private static let writeCalls = Set(RPCKind.allCases.filter(\.changesState).map { "\($0.name)" })
+
     private func isInTime(_ line: UnsafeRawBufferPointer) -> Bool {
-        guard let start = timeField.first(in: line, from: 0) else { return false }
-        let time = line[(start + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
+        guard let time = time(in: line) else { return false }
         if let since = query.since, time.lexicographicallyPrecedes(since.utf8) { return false }
         return query.until.map { time.lexicographicallyPrecedes($0.utf8) } ?? true
     }

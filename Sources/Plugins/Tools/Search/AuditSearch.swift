@@ -26,7 +26,9 @@ package struct AuditSearch {
     package func search(_ paths: [String], _ take: (UnsafeRawBufferPointer) -> Void) throws(SearchError) {
         var files = SinkFiles(paths, isWanted: mayFit)
         do throws(FileReading.Failure) {
-            while let reader = try files.next() { try search(reader, take) }
+            while let reader = try files.next() {
+                while let lines = try reader.next() { forEachMatch(lines, take) }
+            }
         } catch {
             throw SearchError(description: "\(files.path): \(error.message)")
         }
@@ -38,19 +40,56 @@ package struct AuditSearch {
         return stamp >= since.prefix(19).filter { $0 != "-" && $0 != ":" }
     }
 
-    private func search(
-        _ reader: LineReader, _ take: (UnsafeRawBufferPointer) -> Void
-    ) throws(FileReading.Failure) {
-        while let lines = try reader.next() {
-            if patterns.isEmpty {
-                var start = 0
-                while let line = lines.line(from: start) {
-                    if matcher.fits(line) { take(line) }
-                    start += line.count + 1
+    /// The result of a search from the end.
+    package struct Newest {
+        /// Oldest first.
+        package var lines: [[UInt8]] = []
+        /// Whether older lines may match too.
+        package var isCut = false
+        /// Set if the time was up: the time of the oldest record that was examined.
+        package var stoppedAt: String?
+    }
+
+    /// Finds the newest matching lines of a sink, and reads no more than that needs.
+    ///
+    /// - Parameters:
+    ///   - path: the current file. It implies its rotated files.
+    ///   - isLate: asked after each block. True ends the search.
+    /// - Throws: the first file that cannot be read.
+    package func newest(in path: String, maximumLines: Int, maximumBytes: Int, isLate: () -> Bool)
+        throws(SearchError) -> Newest
+    {
+        var reader = BackwardLineReader(sink: path, isWanted: mayFit)
+        var (found, bytes) = (Newest(), 0)
+        do throws(FileReading.Failure) {
+            while !found.isCut, found.stoppedAt == nil, let block = try reader.previous() {
+                var matches = NewestLines(maximumLines - found.lines.count)
+                let oldest = block.withUnsafeBytes { lines in
+                    forEachMatch(lines) { matches.add($0) }
+                    return matcher.time(in: lines).map { String(decoding: $0, as: UTF8.self) }
                 }
-            } else {
-                forEachMarked(lines) { if matcher.fits($0) { take($0) } }
+                for line in matches.finish().reversed() where bytes < maximumBytes {
+                    found.lines.append(line)
+                    bytes += line.count
+                }
+                found.isCut = matches.isCut || bytes >= maximumBytes
+                guard let oldest else { continue }
+                if let since = query.since, oldest < since { break }
+                if !found.isCut, isLate() { found.stoppedAt = oldest }
             }
+        } catch {
+            throw SearchError(description: "\(reader.path): \(error.message)")
+        }
+        found.lines.reverse()
+        return found
+    }
+
+    private func forEachMatch(_ lines: UnsafeRawBufferPointer, _ take: (UnsafeRawBufferPointer) -> Void) {
+        guard patterns.isEmpty else { return forEachMarked(lines) { if matcher.fits($0) { take($0) } } }
+        var start = 0
+        while let line = lines.line(from: start) {
+            if matcher.fits(line) { take(line) }
+            start += line.count + 1
         }
     }
 

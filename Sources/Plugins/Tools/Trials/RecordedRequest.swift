@@ -117,18 +117,8 @@ extension RecordedRequest {
 }
 
 extension JSONValue {
-    fileprivate var integer: Int64? {
-        if case .integer(let value) = self { return value }
-        return nil
-    }
-
     /// A lease id is hexadecimal text. Files of earlier versions have numbers.
     fileprivate var lease: Int64? { integer ?? string.flatMap { Int64($0, radix: 16) } }
-
-    fileprivate var boolean: Bool? {
-        if case .boolean(let value) = self { return value }
-        return nil
-    }
 
     fileprivate func bytes(_ plain: String, _ encoded: String) -> [UInt8]? {
         if let text = self[plain]?.string { return Array(text.utf8) }

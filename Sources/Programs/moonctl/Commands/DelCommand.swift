@@ -12,6 +12,8 @@ struct DelCommand: ClientCommand {
               moonctl del config/color
               # All keys below config/, and show what they were
               moonctl del --prefix config/ --prev-kv
+              # How many keys would go, and would the policies allow it?
+              moonctl del --prefix config/ --dry-run
             """)
     static let isDangerous = true
 
@@ -21,18 +23,20 @@ struct DelCommand: ClientCommand {
     @Flag(help: "Delete keys that are greater than or equal to the given key using byte compare.") var fromKey = false
     @Flag(help: "Return deleted key-value pairs.") var prevKv = false
     @Flag(help: "No effect. Newer versions of etcdctl wait two seconds without it.") var range = false
+    @OptionGroup var write: WriteOptions
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
         let request = try request()
-        let session = try Session(self, printing: Etcdserverpb_DeleteRangeResponse.self)
-        let response: Etcdserverpb_DeleteRangeResponse = try await session.call(.deleteRange, request)
-        try session.print(response)
+        let session = try Session(
+            self, printing: write.dryRun ? Moonraftpb_DryRunResponse.self : Etcdserverpb_DeleteRangeResponse.self)
+        try await write.send(.requestDeleteRange(request), session)
     }
 
     /// The request for these arguments.
     func request() throws(CommandError) -> Etcdserverpb_DeleteRangeRequest {
         let span = try KeySpan([key, rangeEnd].compactMap { $0?.bytes }, prefix: prefix, fromKey: fromKey)
+        if write.ifRevision != nil, !span.end.isEmpty { throw .badArguments("--if-revision needs a single key") }
         var request = Etcdserverpb_DeleteRangeRequest()
         request.key = span.key
         request.rangeEnd = span.end

@@ -17,6 +17,10 @@ struct PutCommand: ClientCommand {
               moonctl put service/a 10.0.0.1 --lease=694d77aa9e38260f
               # A key that goes away after ten minutes
               moonctl put maintenance/web on --ttl=10m
+              # What the policies would say, and what their scripts would add
+              moonctl put config/color blue --dry-run
+              # Only if nobody has changed the key since revision 120
+              moonctl put config/color blue --if-revision=120
               # A value that begins with a dash
               moonctl put -- offset -3
             """)
@@ -30,18 +34,19 @@ struct PutCommand: ClientCommand {
     @Flag(help: "Update the key using its current lease.") var ignoreLease = false
     @Flag(help: "Update the key using its current value.") var ignoreValue = false
     @Flag(help: "Return the previous key-value pair before modification.") var prevKv = false
+    @OptionGroup var write: WriteOptions
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
         var input = StandardInput()
         var request = try request { input.rest() }
-        let session = try Session(self, printing: Etcdserverpb_PutResponse.self)
+        let session = try Session(
+            self, printing: write.dryRun ? Moonraftpb_DryRunResponse.self : Etcdserverpb_PutResponse.self)
         if let ttl {
             request.lease = try await session.perform { try await $0.leases.grant(ttl: .seconds(ttl)) }.rawValue
         }
-        let response: Etcdserverpb_PutResponse
         do {
-            response = try await session.call(.put, request)
+            try await write.send(.requestPut(request), session)
         } catch {
             // After an unknown outcome, the key may exist and need its lease.
             if ttl != nil, error.hint == nil {
@@ -49,7 +54,6 @@ struct PutCommand: ClientCommand {
             }
             throw error
         }
-        try session.print(response)
     }
 
     private static func seconds(_ text: String) throws -> Int64 {
@@ -61,6 +65,7 @@ struct PutCommand: ClientCommand {
     /// - Parameter input: reads the value if it is not an argument.
     func request(input: () -> [UInt8] = { [] }) throws(CommandError) -> Etcdserverpb_PutRequest {
         if let ttl, ttl <= 0 { throw .badArguments("--ttl must be positive") }
+        if ttl != nil, write.dryRun { throw .badArguments("--ttl grants a lease, so it cannot be used with --dry-run") }
         if ttl != nil, lease != "0" || ignoreLease {
             throw .badArguments("--ttl cannot be used with --lease or --ignore-lease")
         }

@@ -76,6 +76,9 @@ struct TxnCommand: ClientCommand {
         if let flag = (command as? any ClientCommand)?.global.values.keys.min() {
             throw CommandError(.invalidInput, "invalid txn request: --\(flag) is a global flag")
         }
+        if ((command as? PutCommand)?.write ?? (command as? DelCommand)?.write)?.isUsed == true {
+            throw CommandError(.invalidInput, "invalid txn request: it cannot have --dry-run or --if-revision")
+        }
         var operation = Etcdserverpb_RequestOp()
         switch command {
         case let put as PutCommand: operation.requestPut = try put.request()

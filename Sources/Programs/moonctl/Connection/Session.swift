@@ -19,7 +19,8 @@ final class Session: Sendable {
         var options = try GlobalOptions(command.global)
         options.credentials = options.credentials ?? fallback
         self.options = options
-        style = OutputStyle(isHex: options.isHex, valuesOnly: valuesOnly)
+        style = OutputStyle(
+            isHex: options.isHex, valuesOnly: valuesOnly, namesObjects: Palette.output.isTerminal && !Program.isEtcdctl)
         // Scripts for etcdctl count on it to wait for a server that is starting.
         channel = options.channel(to: try Self.parse(options.endpoints), waits: Program.isEtcdctl)
         try report?.require(options.format)

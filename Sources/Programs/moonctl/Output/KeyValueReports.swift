@@ -195,7 +195,9 @@ extension Mvccpb_KeyValue {
             output.line(GoText.hexEscaped(value))
         } else {
             if !style.valuesOnly { output.line(key) }
-            output.line(value)
+            guard style.namesObjects, let object = KubernetesObject(protobuf: value) else { return output.line(value) }
+            let note = "(\(object.apiVersion), \(value.count) bytes of protobuf; a pipe gets the bytes)"
+            output.line(Columns.line("\(object)") + " " + Palette.output.paint(Columns.line(note), .faint))
         }
     }
 

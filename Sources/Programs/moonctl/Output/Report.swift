@@ -19,6 +19,8 @@ struct OutputStyle: Sendable {
     var isHex = false
     /// Omits the keys in the simple format.
     var valuesOnly = false
+    /// Names a binary Kubernetes object in the simple format, instead of printing its bytes.
+    var namesObjects = false
 }
 
 /// A response that can be printed. The output matches etcdctl's byte for byte.

@@ -17,6 +17,11 @@ enum TerminalText {
         }
     }
 
+    /// Bytes on one line. Those that are not printable are escaped as in Go.
+    static func escaped(_ bytes: some Collection<UInt8>) -> String {
+        String(GoText.quote(bytes).dropFirst().dropLast())
+    }
+
     /// The text on one line; it ends with `...` if it is wider than `columns`.
     static func cut(_ text: String, columns: Int) -> String {
         let line = Columns.line(text)

@@ -36,7 +36,7 @@ extension Method {
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .pluginStatus, .pluginReload:
+            .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins:
             true
         default: isSerializableRead(message)
         }
@@ -106,9 +106,10 @@ extension SignedInUser {
             if mayCall == false { throw .permissionDenied }
         case .watch: try checkWatch(message)
         // Every user may call these. Access to a lease depends on write permission for its keys.
-        case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures: return
+        case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures, .consoleViewer:
+            return
         // These consist of ranges and transactions, which are checked one by one.
-        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: return
+        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .dryRun, .history, .usage: return
         // Every user may see itself and its roles.
         case .userGet:
             let request: Etcdserverpb_AuthUserGetRequest? = try? decodeMessage(message)

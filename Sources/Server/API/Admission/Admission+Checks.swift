@@ -116,7 +116,7 @@ extension Admission {
         if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
         do {
             let decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
-            evaluation = HookEvaluation(gate, method, decoded, caller, isImport: Method(call) == .importData)
+            evaluation = HookEvaluation(gate, method, decoded, caller, call: Method(call))
             if script != nil { evaluation?.begin(nil, hasReadIndex: isCurrent, attempts) }
             return .allow
         } catch {

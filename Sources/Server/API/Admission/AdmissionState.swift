@@ -35,6 +35,9 @@ enum AdmissionCheck {
     /// The same for a call of a procedure.
     static let callHooks: [Self] = [.identity, .authz, .script, .admitMutate, .admitValidate, .conflicts, .audit]
 
+    /// The same for a dry run, which cannot have a conflict.
+    static let dryRunHooks = hooks.filter { $0 != .conflicts }
+
     var runsHooks: Bool {
         switch self {
         case .authz, .script, .admitMutate, .admitValidate, .conflicts: true

@@ -10,9 +10,10 @@ final class HookEvaluation {
     /// Captured at the start, because a reload replaces the gate's chain.
     private let chain: HookChain
     private let method: Method
-    private let identity: PluginIdentity
-    private let isImport: Bool
-    private var request: PluginRequest
+    let identity: PluginIdentity
+    /// The method of the client's call, which may have made a request of another one.
+    private let call: Method?
+    private(set) var request: PluginRequest
     private var leases: RequestLeases?
     /// Set while a hook waits.
     private var suspension: HookChain.Suspension?
@@ -22,7 +23,9 @@ final class HookEvaluation {
     /// The procedure or timer whose writes `request` holds, once it has run.
     private var script: ScriptRequest?
     /// What the entry needs besides the message, after the last hook.
-    private var draft: Additions?
+    private(set) var draft: Additions?
+    /// The decisions and requirements of a dry run, once they are recorded.
+    private(set) var dryRun: (records: [DecisionRecord], requirements: RequestRequirements?)?
 
     /// The message that replaces the client's; nil if that is unchanged.
     private(set) var changedMessage: [UInt8]?
@@ -32,17 +35,17 @@ final class HookEvaluation {
     /// The record that must be written before the request continues.
     private(set) var requiredRecord: AuditRecord?
 
-    init(_ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity, isImport: Bool) {
-        self.isImport = isImport
+    init(_ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity, call: Method?) {
+        self.call = call
         self.gate = gate
         self.method = method
         self.request = request
         self.identity = identity
-        chain = gate.plugins
+        chain = call == .dryRun ? gate.dryRunPlugins : gate.plugins
     }
 
     /// Whether the plugins were replaced before the decision was recorded.
-    var isOutdated: Bool { !isRecorded && chain !== gate.plugins }
+    var isOutdated: Bool { !isRecorded && chain.set !== gate.plugins.set }
 
     // MARK: Leases
 
@@ -148,7 +151,8 @@ final class HookEvaluation {
         }
         let now = Double(monotonicNanoseconds()) / 1e9
         draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
-            gate.leasePool.lease(for: $0, keys: $1, now: now) { Int64.random(in: 1 ... .max) }
+            // A dry run takes no room in a lease.
+            gate.leasePool.lease(for: $0, keys: call == .dryRun ? 0 : $1, now: now) { Int64.random(in: 1 ... .max) }
         }
         if let step = script?.timerStep {
             draft = draft ?? Additions()
@@ -208,9 +212,11 @@ final class HookEvaluation {
     func record(_ rejection: RPCStatus?) -> AuditTrail? {
         isRecorded = true
         let decided = PolicyGate.Decided(
-            request: audited, identity: identity, records: suspension?.records ?? chain.records,
+            request: call == .dryRun ? audited.asDryRun : audited, identity: identity,
+            records: suspension?.records ?? chain.records,
             rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
             additions: additions, startedAt: startedAt)
+        if call == .dryRun { dryRun = (decided.records, decided.requirements) }
         let (required, trail) = gate.record(decided)
         requiredRecord = required
         return trail
@@ -221,8 +227,8 @@ final class HookEvaluation {
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()
-        if let call = script?.call.request { (audited.rpc, audited.ops) = (call.rpc, call.ops + audited.ops) }
-        if isImport { audited.rpc = .importData }
+        if let own = script?.call.request { (audited.rpc, audited.ops) = (own.rpc, own.ops + audited.ops) }
+        if call == .importData { audited.rpc = .importData }
         return audited
     }
 }

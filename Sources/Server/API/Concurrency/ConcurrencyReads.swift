@@ -86,7 +86,7 @@ final class ConcurrencyReads {
             } catch {
                 return .failure(.undecodable(error))
             }
-            let keys = context.keyCount(request.key, request.rangeEnd)
+            let keys = Int64(context.node.store.total(key: request.key, rangeEnd: request.rangeEnd).keys)
             if keys > context.options.maxLoopRangeKeys { return nil }
             keysLeft -= keys
             return Result { try Self.first(request, context.node.store, context.reader) }.mapError { RPCStatus($0) }

@@ -25,10 +25,7 @@ final class ConsoleCall: CallHandler {
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard !hasRequest else { return }
         hasRequest = true
-        guard let feed else {
-            return call.finish(
-                RPCStatus(.unimplemented, "moonraft: the console is switched off; see clients.console"))
-        }
+        guard let feed else { return call.finish(.consoleIsOff) }
         // Only administrators see what other clients do.
         let checks: [AdmissionCheck] = method == .consoleActivity ? .message + [.administrator] : .message
         path.admit(call, method, message, checks: checks) { [self] request, rejection, _ in

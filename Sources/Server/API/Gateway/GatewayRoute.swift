@@ -104,6 +104,18 @@ struct GatewayRoute {
         "election/observe": Self(.observe, V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self),
         "election/resign": Self(.resign, V3electionpb_ResignRequest.self, V3electionpb_ResignResponse.self),
         "procedure/call": Self(.call, Moonraftpb_CallRequest.self, Moonraftpb_CallResponse.self),
+        "inspection/dryrun": Self(.dryRun, Moonraftpb_DryRunRequest.self, Moonraftpb_DryRunResponse.self),
+        "inspection/history": Self(.history, Moonraftpb_HistoryRequest.self, Moonraftpb_HistoryResponse.self),
+        "inspection/usage": Self(.usage, Moonraftpb_UsageRequest.self, Moonraftpb_UsageResponse.self),
+        "inspection/audit": Self(.auditSearch, Moonraftpb_AuditRequest.self, Moonraftpb_AuditResponse.self),
+        "inspection/plugins": Self(.memberPlugins, Google_Protobuf_Empty.self, Moonraftpb_PluginsResponse.self),
+        "plugins/list": Self(.pluginList, Moonraftpb_PluginListRequest.self, Moonraftpb_PluginListResponse.self),
+        "plugins/piece": Self(
+            .pluginGetPiece, Moonraftpb_PluginGetPieceRequest.self, Moonraftpb_PluginGetPieceResponse.self),
+        "plugins/activate": Self(
+            .pluginActivate, Moonraftpb_PluginActivateRequest.self, Moonraftpb_PluginActivateResponse.self),
+        "console/viewer": Self(
+            .consoleViewer, Moonraftpb_ConsoleViewerRequest.self, Moonraftpb_ConsoleViewerResponse.self),
         "console/figures": Self(
             .consoleFigures, Moonraftpb_ConsoleFiguresRequest.self, Moonraftpb_ConsoleFiguresResponse.self),
         "console/activity": Self(

@@ -167,12 +167,4 @@ final class LoopContext {
             return RPCStatus(error)
         }
     }
-
-    /// Counts the keys in a range. This is cheap, because the index counts 64 keys with one word.
-    func keyCount(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> Int64 {
-        var count = RangeQuery(key: key, rangeEnd: rangeEnd)
-        count.countOnly = true
-        var unused = ByteWriter(reusing: [])
-        return (try? node.store.range(count, reader: reader, into: &unused))?.count ?? 0
-    }
 }

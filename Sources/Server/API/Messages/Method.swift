@@ -24,8 +24,9 @@ enum Method: Int, CaseIterable {
     case campaign, proclaim, leader, observe, resign
     case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece, pluginStatus, pluginReload
     case importData
-    case consoleFigures, consoleActivity
+    case consoleFigures, consoleActivity, consoleViewer
     case call
+    case dryRun, history, usage, auditSearch, memberPlugins
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -49,7 +50,8 @@ enum Method: Int, CaseIterable {
             .pluginReload:
             "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
-        case .consoleFigures, .consoleActivity: "moonraftpb.Console"
+        case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
+        case .dryRun, .history, .usage, .auditSearch, .memberPlugins: "moonraftpb.Inspection"
         case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
@@ -118,7 +120,13 @@ enum Method: Int, CaseIterable {
         case .importData: "Import"
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
+        case .consoleViewer: "Viewer"
         case .call: "Call"
+        case .dryRun: "DryRun"
+        case .history: "History"
+        case .usage: "Usage"
+        case .auditSearch: "Audit"
+        case .memberPlugins: "Plugins"
         }
     }
 
@@ -132,20 +140,27 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether a call may wait for other clients without a time limit. Such calls are not reported as slow.
-    var waitsForOthers: Bool { self == .lock || self == .campaign }
+    /// Whether a call waits for other clients or for searches of other members. Such calls are not reported as slow.
+    var waitsForOthers: Bool { self == .lock || self == .campaign || self == .auditSearch || self == .history }
+
+    /// Whether only administrators may call the method.
+    var isAdministrative: Bool {
+        service == Method.pluginList.service || self == .auditSearch || self == .memberPlugins
+    }
 
     /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.
     var hashesPassword: Bool { self == .authenticate || self == .userAdd || self == .userChangePassword }
 
     /// Whether JSON requests must be same-origin. Other sites could otherwise read the response through an operator's
     /// browser.
-    var isForOwnPages: Bool { self == .consoleFigures || self == .consoleActivity }
+    var isForOwnPages: Bool { service == Method.consoleViewer.service || isAdministrative }
 
     /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
     var isServedByLearner: Bool {
         switch self {
-        case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .pluginStatus, .pluginReload: true
+        case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
+            .pluginReload:
+            true
         default: false
         }
     }
@@ -157,7 +172,7 @@ enum Method: Int, CaseIterable {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .consoleFigures:
+            .consoleFigures, .consoleViewer:
             true
         default: false
         }

@@ -29,12 +29,4 @@ struct ResponseHeader {
             body(UnsafeRawBufferPointer(start: start, count: count))
         }
     }
-
-    /// A whole response: the header, then the fields in `body`.
-    func response(revision: Int64, term: UInt64, body: [UInt8]) -> [UInt8] {
-        var writer = ByteWriter(capacity: Self.maximumSize + body.count)
-        append(to: &writer, revision: revision, term: term)
-        writer.raw(body)
-        return writer.bytes
-    }
 }

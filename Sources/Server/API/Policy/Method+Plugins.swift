@@ -18,7 +18,7 @@ extension Method {
         case .leaseTimeToLive: .leaseTimeToLive
         case .leaseLeases: .leaseLeases
         case .alarm: .alarm
-        case .status, .consoleFigures, .consoleActivity: .status
+        case .status, .consoleFigures, .consoleActivity, .consoleViewer: .status
         case .defragment: .defragment
         case .hash: .hash
         case .hashKV: .hashKV
@@ -49,7 +49,7 @@ extension Method {
         case .call: .call
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .importData:
+            .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins:
             nil
         }
     }
@@ -60,11 +60,13 @@ extension Method {
         switch self {
         case .lock, .campaign, .proclaim, .resign: .txn
         case .unlock: .deleteRange
-        case .leader, .observe: .range
+        case .leader, .observe, .history, .usage: .range
+        case .dryRun: .dryRun
+        case .auditSearch: .auditSearch
         case .pluginPutPiece: .pluginUpload
         case .pluginPutSet: .pluginPush
         case .pluginActivate: .pluginActivate
-        case .pluginList, .pluginStatus: .pluginList
+        case .pluginList, .pluginStatus, .memberPlugins: .pluginList
         case .pluginReload: .pluginReload
         case .pluginGetPiece: .pluginDownload
         case .importData: .importData

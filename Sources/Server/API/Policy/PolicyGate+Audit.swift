@@ -23,7 +23,7 @@ extension PolicyGate {
     ///   nil if no plugin wants it. A request with requirements or additions always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
         let (request, identity, rejection) = (decided.request, decided.identity, decided.rejection)
-        engine.decisions.note(decided.records, request, identity)
+        if request.rpc != .dryRun { engine.decisions.note(decided.records, request, identity) }
         let needs = plugins.set.auditNeeds(request, identity)
         let isRecorded = needs != (.none, .none)
         let changesEntry = decided.requirements != nil || decided.additions != nil
@@ -91,7 +91,8 @@ extension PolicyGate {
         guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
         // A record has room for few operations, so a rejected request must not cost the memory for all of them.
         let isCostly = method == .txn && DecodingCost(message, isTxn: true) == .manyFields
-        let request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
+        var request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
+        if Method(call) == .dryRun { request = request.asDryRun }
         let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)
         let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
         guard isWanted || isNeeded else { return nil }

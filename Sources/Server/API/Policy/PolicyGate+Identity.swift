@@ -93,7 +93,7 @@ extension PolicyGate {
         _ call: ServerCall, _ method: Method, _ user: SignedInUser?, asksPlugins: Bool
     ) -> PluginIdentity {
         if let user { return identity(of: user, call) }
-        if method.service == Method.pluginList.service, call.isRootByConnection {
+        if method.isAdministrative, call.isRootByConnection {
             return PluginIdentity(user: "root", peer: "\(call.peer)", source: .core)
         }
         guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }

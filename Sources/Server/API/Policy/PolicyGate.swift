@@ -12,6 +12,8 @@ final class PolicyGate {
     var leasePool = LeasePool()
     private let view: PolicyStoreView
     private(set) var plugins: HookChain
+    /// Nil until the first dry run with the current set.
+    private var dryRunChain: HookChain?
     private(set) var generation: UInt64
     /// The activation to which the cluster's part of `plugins` belongs; 0 for none. Writes carry it.
     private(set) var activation: UInt64
@@ -32,6 +34,15 @@ final class PolicyGate {
         outbox.use(plugins.set)
         activation = plugins.set.shared?.activation ?? 0
     }
+
+    /// VMs of their own for dry runs, so that not even the variables of a script show them to real requests.
+    var dryRunPlugins: HookChain {
+        let chain = dryRunChain ?? HookChain(plugins.set, storeView: view, isDryRun: true)
+        dryRunChain = chain
+        return chain
+    }
+
+    var secrets: SecretPrefixes { plugins.set.environment.secrets }
 
     // MARK: Selection
 
@@ -80,6 +91,7 @@ final class PolicyGate {
     private func refresh(to current: UInt64) {
         generation = current
         plugins = engine.exchange(plugins)
+        dryRunChain = nil
         plugins.attach(view)
         outbox.use(plugins.set)
         activation = plugins.set.shared?.activation ?? 0

@@ -45,10 +45,12 @@ enum RequestOps {
             default: if let set = wanted?.set, set != 0 { request.name = "set \(set)" }
             }
         // These were rejected before the service made their requests.
-        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: request.name = method.name.lowercased()
-        // Plugins see both as a status request. The name distinguishes them.
+        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .history, .usage:
+            request.name = method.name.lowercased()
+        // Plugins see these as a status request. The name distinguishes them.
         case .consoleFigures: request.name = "console figures"
         case .consoleActivity: request.name = "console activity"
+        case .consoleViewer: request.name = "console viewer"
         default: break
         }
         return request

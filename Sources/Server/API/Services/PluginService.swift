@@ -127,6 +127,7 @@ final class PluginService {
             response.head = plugins.head
             response.active = plugins.active
             response.activation = plugins.activation
+            response.previous = plugins.history.last ?? 0
             if let pending = plugins.pending { response.pending = Moonraftpb_PluginActivation(pending) }
             response.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
             response.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()

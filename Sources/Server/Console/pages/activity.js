@@ -1,5 +1,6 @@
 // The view "Activity": plugins, their decisions, and the audit log.
 
+import { caller, cells } from "./audit.js";
 import { fromBase64, show } from "./bytes.js";
 import { badge, byID, element, fill, setText } from "./dom.js";
 import { clock, count } from "./format.js";
@@ -32,13 +33,15 @@ export function showActivity(now) {
 
 export function refuseActivity(text) {
   isFirst = true;
-  for (const id of ["plugins", "decisions", "audit"]) fill(byID(id).tBodies[0], [], text);
+  decisions = [];
+  records.clear();
+  for (const id of ["loaded", "decisions", "latest"]) fill(byID(id).tBodies[0], [], text);
 }
 
 function showPlugins(plugins) {
   hasPlugins = plugins.length > 0;
   fill(
-    byID("plugins").tBodies[0],
+    byID("loaded").tBodies[0],
     plugins.map((plugin) => [
       [plugin.id, element("span", { class: "hint" }, ` ${plugin.version}`)],
       plugin.mode === "enforce" ? "enforce" : badge(plugin.mode, "warn"),
@@ -72,10 +75,6 @@ function request(name, key) {
   return key.length ? [`${name} `, element("code", {}, show(key))] : name;
 }
 
-function caller({ user, peer }) {
-  return user ? `${user} at ${peer}` : (peer ?? "");
-}
-
 /** A request has a record of its decision and one of its result. The second replaces the first. */
 function takeRecord(line) {
   let record;
@@ -90,30 +89,13 @@ function takeRecord(line) {
   if (records.size > kept) records.delete(records.keys().next().value);
 }
 
-function result(record) {
-  if (record.allowed === false) return badge("rejected", "bad");
-  if (record.stage === "decided") return badge("allowed");
-  return record.code ? badge("failed", "warn") : badge("done", "good");
-}
-
-function subject(record) {
-  const op = record.ops?.[0];
-  const start = op?.key ?? (op?.key_prefix && `${op.key_prefix}…`);
-  const key = start ? show(new TextEncoder().encode(start)) : (op?.key_b64 ? show(fromBase64(op.key_b64)) : op?.key_hash ? `hash ${op.key_hash.slice(0, 12)}` : "");
-  const more = record.ops?.length > 1 ? ` and ${record.ops.length - 1} more` : "";
-  return [`${record.rpc} `, key ? element("code", {}, key) : (record.name ?? ""), more, record.branch ? ` (${record.branch} branch)` : ""];
-}
-
 function showRecords() {
   const rows = [...records.values()].reverse().map((record) => [
     clock(new Date(record.time)),
-    result(record),
-    caller(record),
-    subject(record),
-    record.message ?? "",
-    element("code", {}, record.id),
+    ...cells(record),
+    element("a", { class: "mono", href: `#audit/${new URLSearchParams({ id: record.id })}` }, record.id),
   ]);
-  fill(byID("audit").tBodies[0], rows, "No records. An audit plugin writes them, such as audit-log.");
+  fill(byID("latest").tBodies[0], rows, "No records. An audit plugin writes them, such as audit-log.");
 }
 
 byID("only-refused").addEventListener("change", showDecisions);

@@ -5,10 +5,19 @@ import { cluster } from "./cluster.js";
 import { byID, element, fill, setText } from "./dom.js";
 import { refuseDetails, showDetails, showFigures, showMembers } from "./overview.js";
 import { refuseActivity, showActivity } from "./activity.js";
-import { openKeys } from "./keys.js";
+import { forgetAudit, openAudit } from "./audit.js";
+import { forgetKeys, openKeys } from "./keys.js";
 import { showOperations } from "./operations.js";
+import { forgetPlugins, openPlugins } from "./plugins.js";
+import { forgetUsage, openUsage } from "./usage.js";
+import { forgetUsers, openUsers } from "./users.js";
+import { viewer } from "./viewer.js";
 
-const views = ["overview", "keys", "activity", "operations"];
+/** What opens each view. The streams keep the others up to date. */
+const openers = { overview() {}, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: showOperations };
+const views = Object.keys(openers);
+/** The user whose data the views hold. Its text in an editor survives the end of its session. */
+let lastUser;
 let connection = "connecting";
 let isOpenToAll = false;
 /** Why the server ended the connection for good. */
@@ -16,6 +25,8 @@ let refusal = "";
 
 const figures = new Stream("console/figures", () => ({}), {
   message(now) {
+    // The first attempt may have met a member that was not ready.
+    if (viewer.isUnknown) loadViewer();
     cluster.take(now);
     showFigures(now);
     showOperations();
@@ -35,11 +46,14 @@ const activity = new Stream("console/activity", () => ({}), {
   },
   state(state, error) {
     if (state !== "refused") return;
-    const text = error.isForbidden && session.user ? "Only root may see this." : error.message;
-    refuseDetails(text);
-    refuseActivity(text);
+    hideActivity(error.isForbidden && session.user ? viewer.notice : error.message);
   },
 });
+
+function hideActivity(text) {
+  refuseDetails(text);
+  refuseActivity(text);
+}
 
 cluster.onMembers = () => {
   showMembers();
@@ -70,7 +84,7 @@ function problems() {
   if (!cluster.leader) found.push("bad|This member knows no leader. Nobody can write until a majority of the members is connected.");
   for (const alarm of cluster.figures.alarms ?? []) {
     const who = cluster.name(alarm.memberID);
-    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are rejected: compact, then disarm the alarm.`);
+    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are rejected: see Usage, compact, then disarm the alarm.`);
     else found.push(`bad|The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
   }
   const away = cluster.members.filter((member) => member.name && !cluster.reaches(member.ID)).map((member) => member.name);
@@ -92,9 +106,10 @@ function showAlerts(found) {
 // MARK: Views
 
 function showView() {
-  if (!byID("login").hidden) return;
+  if (byID("navigation").hidden) return;
   const wanted = location.hash.slice(1).split("/")[0];
-  const view = views.includes(wanted) ? wanted : "overview";
+  // A user with a part of the keys has come for these.
+  const view = views.includes(wanted) ? wanted : viewer.mayReadAll(new Uint8Array()) || viewer.readable.length === 0 ? "overview" : "keys";
   const isChange = byID(view).hidden;
   for (const each of views) {
     byID(each).hidden = each !== view;
@@ -103,26 +118,42 @@ function showView() {
     else link.removeAttribute("aria-current");
   }
   if (isChange) scrollTo(0, 0);
-  if (view === "keys") openKeys();
-  if (view === "operations") showOperations();
+  openers[view]();
 }
 
 // MARK: Login
 
-function enter() {
+async function loadViewer() {
+  viewer.isUnknown = false;
+  await viewer.load().catch((error) => (viewer.isUnknown = [0, 4, 14].includes(error.code)));
+  if (viewer.isAdministrator) activity.start();
+  else hideActivity(viewer.notice);
+}
+
+function forget() {
+  for (const each of [forgetKeys, forgetUsage, forgetPlugins, forgetAudit, forgetUsers]) each();
+  hideActivity("Loading…");
+}
+
+async function enter() {
+  if (session.user !== lastUser) forget();
+  lastUser = session.user;
   byID("login").hidden = true;
+  await loadViewer();
+  // The session may have ended.
+  if (!byID("login").hidden) return;
   byID("navigation").hidden = false;
   setText(byID("user"), session.user ?? "");
   setText(byID("sign"), session.user ? "Sign out" : "Sign in");
   byID("sign").hidden = false;
   figures.start();
-  activity.start();
   showView();
 }
 
 function leave(text = "") {
   figures.stop();
   activity.stop();
+  byID("confirm").close();
   session.end();
   connection = "connecting";
   cluster.figures = undefined;
@@ -144,7 +175,16 @@ session.onExpired = () => {
   if (byID("login").hidden) leave(session.token ? "The session has ended. Please sign in again." : "");
 };
 
-byID("sign").addEventListener("click", () => leave());
+byID("sign").addEventListener("click", () => {
+  forget();
+  leave();
+  history.replaceState(null, "", location.pathname);
+});
+// A jump to the content must not change the address, which names the view.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  byID("content").focus();
+});
 byID("back").addEventListener("click", () => enter());
 
 byID("login-form").addEventListener("submit", async (event) => {

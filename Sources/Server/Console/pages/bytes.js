@@ -1,6 +1,6 @@
 // Keys and values are bytes. This file shows them as text, reads them from text, and knows ranges.
 
-const decoder = new TextDecoder("utf-8", { fatal: true });
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
 
 /** The bytes of a Base64 text; none for a missing field. */
@@ -99,6 +99,29 @@ export function prefixRange(prefix) {
 
 export function startsWith(bytes, prefix) {
   return bytes.length >= prefix.length && prefix.every((byte, index) => bytes[index] === byte);
+}
+
+export function encode(text) {
+  return encoder.encode(text);
+}
+
+/** Negative, zero or positive, as keys sort. */
+export function compare(one, other) {
+  const index = one.findIndex((byte, at) => byte !== other[at]);
+  return index < 0 || index >= other.length ? one.length - other.length : one[index] - other[index];
+}
+
+/** Whether the end of a range stands for "no end". */
+export function isOpen(end) {
+  return end.length === 1 && end[0] === 0;
+}
+
+/** A range as the API has it, in words. */
+export function showRange(key, end) {
+  if (end.length === 0) return show(key);
+  if (isOpen(end) && (key.length === 0 || isOpen(key))) return "all keys";
+  if (compare(prefixEnd(key), end) === 0) return `${show(key)}…`;
+  return isOpen(end) ? `${show(key)} and all after it` : `${show(key)} … ${show(end)}`;
 }
 
 /** A text as one word of a shell command. */

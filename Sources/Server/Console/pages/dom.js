@@ -11,7 +11,7 @@ export function element(name, attributes = {}, ...children) {
     if (key.startsWith("on")) made.addEventListener(key.slice(2), value);
     else made.setAttribute(key, value === true ? "" : value);
   }
-  made.append(...children.flat(Infinity).filter((child) => child != null && child !== false));
+  replace(made, children);
   return made;
 }
 
@@ -65,11 +65,46 @@ export function badge(text, kind = "") {
 /** Sets a command. Its words stay unbroken where they fit, because lines would break after their hyphens. */
 export function setCommand(target, text) {
   if (target.textContent === text) return;
+  if (text.length > 1000 || text.includes("\n")) return setText(target, text);
   const words = text.split(" ").flatMap((word, index) => [index ? " " : "", element("span", { class: "word" }, word)]);
   target.replaceChildren(...words);
 }
 
-export function copyButton(read) {
+/** Replaces the children of an element, with the rules of `element`. */
+export function replace(target, ...children) {
+  target.replaceChildren(...children.flat(Infinity).filter((child) => child != null && child !== false));
+}
+
+export function button(text, onclick, attributes = {}) {
+  return element("button", { type: "button", onclick, ...attributes }, text);
+}
+
+/** A field for names and keys, which browsers must not correct. */
+export function input(name, attributes = {}) {
+  return element("input", { name, autocomplete: "off", autocapitalize: "none", spellcheck: "false", ...attributes });
+}
+
+/** A line for the result of an action. Screen readers announce it. */
+export function status() {
+  const line = element("p", { role: "status", class: "result" });
+  line.tell = (text, kind = "") => {
+    line.className = `result ${kind}`;
+    setText(line, text);
+  };
+  return line;
+}
+
+/** A command with a button that copies it. `set` changes it. */
+export function commandBox(text = "") {
+  const code = element("code", {});
+  const line = element("pre", { tabindex: 0, role: "group", "aria-label": "Command" }, code);
+  const box = element("div", { class: "command" }, line, copyButton(() => code.textContent));
+  box.set = (command) => setCommand(code, command);
+  box.set(text);
+  return box;
+}
+
+function copyButton(read) {
   const button = element("button", { type: "button", class: "quiet" }, "Copy");
   button.addEventListener("click", async () => {
     try {

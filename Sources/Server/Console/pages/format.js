@@ -46,6 +46,12 @@ export function clock(date) {
   return parts.map((part) => String(part).padStart(2, "0")).join(":");
 }
 
+/** Date and time in the browser's zone. */
+export function moment(date) {
+  const parts = [date.getFullYear(), date.getMonth() + 1, date.getDate()];
+  return `${parts.map((part) => String(part).padStart(2, "0")).join("-")} ${clock(date)}`;
+}
+
 /** An id of a member or lease, which JSON has as a decimal text, as moonctl prints it. */
 export function hex(id) {
   return BigInt.asUintN(64, BigInt(id ?? 0)).toString(16);

@@ -1,144 +1,199 @@
-// One key: its value, its history, and a watch that keeps both up to date.
+// One key: its value or its editor, its history, and a watch that keeps them up to date.
 
-import { call, Stream } from "./gateway.js";
-import { excerpt, fromBase64, isText, quoteBytes, show, toBase64 } from "./bytes.js";
-import { byID, copyButton, element, setText } from "./dom.js";
+import { fromBase64, isText, show, toBase64 } from "./bytes.js";
+import { moonctl } from "./command.js";
+import { button, byID, commandBox, element, replace, setText, status } from "./dom.js";
+import { Editor } from "./editor.js";
 import { count, hex, size } from "./format.js";
+import { call, Stream } from "./gateway.js";
+import { History } from "./history.js";
+import { confirm } from "./operation.js";
+import { showValue } from "./value.js";
+import { viewer } from "./viewer.js";
+import { commit, conditionalWrite, dryRun, showDryRun } from "./write.js";
 
-const versionsAtOnce = 10;
-const mostShownBytes = 64 * 1024;
+/** Milliseconds between two reads of a key that keeps changing. The first one also waits, for the audit record. */
+const [firstPause, laterPause] = [150, 1000];
 
+/** The open editors by key; "" for a new key. They stay while the user looks at something else. */
+const editors = new Map();
 let current;
 
+addEventListener("beforeunload", (event) => {
+  if ([...editors.values()].some((editor) => editor.isChanged)) event.preventDefault();
+});
+
+export function keyAddress(kind, bytes) {
+  return `#keys/${kind}/${encodeURIComponent(toBase64(bytes))}`;
+}
+
+/** Tells the list of keys that one has come or gone. */
+function announce() {
+  dispatchEvent(new Event("keyschange"));
+}
+
 export function closeKey() {
-  current?.stream.stop();
+  current?.close();
   current = undefined;
   setText(byID("key-title"), "Key");
-  byID("key-body").replaceChildren(element("p", { class: "empty" }, "Choose a key to see its value and history."));
+  replace(byID("key-body"), element("p", { class: "empty" }, "Choose a key to see its value and history."));
+}
+
+export function forgetEditors() {
+  editors.clear();
+}
+
+export function openNewKey(prefix) {
+  closeKey();
+  function onEnd(key) {
+    editors.delete("");
+    if (key) announce();
+    location.hash = key ? keyAddress("key", key) : keyAddress("in", prefix);
+  }
+  if (!editors.get("")?.isChanged) editors.set("", new Editor({ key: prefix, isNew: true, onEnd }));
+  setText(byID("key-title"), "New key");
+  replace(byID("key-body"), editors.get("").form);
+  editors.get("").focus();
 }
 
 export function openKey(bytes) {
   closeKey();
-  const key = { bytes, encoded: toBase64(bytes), versions: [], revision: 0 };
-  current = key;
-  key.stream = new Stream(
-    "watch",
-    () => ({ create_request: { key: key.encoded, start_revision: String(key.revision + 1) } }),
-    {
-      message: (answer) => take(key, answer),
-      state: (state, error) => {
-        if (state === "refused") setText(key.note, error.message);
-        else setText(key.note, state === "lost" ? "Connection lost, trying again…" : "Changes appear here as they happen.");
-      },
-    },
-  );
-  setText(byID("key-title"), show(bytes));
-  key.value = element("div", {});
-  key.list = element("ol", { class: "feed" });
-  key.older = element("button", { type: "button", onclick: () => readOlder(key) }, "Older versions");
-  key.note = element("p", { class: "hint", role: "status" }, "Loading…");
-  byID("key-body").replaceChildren(key.note, key.value, element("h3", {}, "History"), key.list, key.older);
+  current = new OpenKey(bytes);
   // On small screens the key is below the list. Otherwise the focus stays where one can go on to the next key.
   if (innerWidth <= 900) byID("key-title").focus();
-  begin(key);
 }
 
-async function begin(key) {
-  try {
-    const answer = await call("kv/range", { key: key.encoded });
-    if (key !== current) return;
-    key.revision = Number(answer.header.revision);
-    const found = answer.kvs?.[0];
-    if (found) key.versions = [found];
-    // Without the key, the history begins with whatever was there before.
-    key.oldest = found ? Number(found.mod_revision) : key.revision + 1;
-    key.isGone = !found;
-    showValue(key, found);
-    await readOlder(key);
-    if (key === current) key.stream.start();
-  } catch (error) {
-    if (key === current) setText(key.note, error.message);
+class OpenKey {
+  constructor(bytes) {
+    Object.assign(this, { bytes, encoded: toBase64(bytes), isHidden: viewer.isSecret(bytes), revision: 0 });
+    this.note = element("p", { class: "hint", role: "status" }, "Loading…");
+    this.main = element("div", {});
+    this.result = status();
+    this.history = new History(this);
+    // The events only say that it is time to read again.
+    this.stream = new Stream("watch", () => ({ create_request: { key: this.encoded, start_revision: String(this.revision + 1) } }), {
+      message: (answer) => this.take(answer),
+      state: (state, error) => setText(this.note, state === "refused" ? error.message : state === "lost" ? "Connection lost, trying again…" : ""),
+    });
+    setText(byID("key-title"), show(bytes));
+    replace(byID("key-body"), this.note, this.result, this.main);
+    if (!viewer.mayRead(bytes)) setText(this.note, "Your roles do not include this key.");
+    else this.read().then((isRead) => isRead && this === current && this.stream.start());
   }
-}
 
-/** Reads earlier versions one by one: each is what the key had just before the one after it. */
-async function readOlder(key) {
-  key.older.disabled = true;
-  let end = "";
-  try {
-    for (let reads = 0; reads < versionsAtOnce && !end; reads += 1) {
-      const newer = key.versions.at(-1);
-      if (newer?.isDeletion !== true && Number(newer?.version) === 1) key.oldest = Number(newer.create_revision);
-      if (key.oldest <= 1) {
-        end = "This is the first version.";
-        break;
-      }
-      const answer = await call("kv/range", { key: key.encoded, revision: String(key.oldest - 1) });
-      if (key !== current) return;
-      const found = answer.kvs?.[0];
-      if (!found) end = newer ? "The key did not exist before." : "The key did not exist lately.";
-      else {
-        key.versions.push(found);
-        key.oldest = Number(found.mod_revision);
-      }
+  close() {
+    this.stream.stop();
+    clearTimeout(this.timer);
+  }
+
+  async read() {
+    try {
+      // A secret value is not even fetched before the click.
+      const isHidden = this.isHidden;
+      const answer = await call("kv/range", { key: this.encoded, keys_only: isHidden });
+      if (this !== current || isHidden !== this.isHidden || Number(answer.header.revision) < this.revision) return true;
+      const pair = answer.kvs?.[0];
+      const state = [pair?.mod_revision, isHidden, editors.has(this.encoded)].join();
+      if (this.revision && !pair !== !this.pair) announce();
+      Object.assign(this, { pair, revision: Number(answer.header.revision) });
+      setText(this.note, "");
+      if (state !== this.shown) this.show();
+      this.shown = state;
+      if (!this.history.element.isConnected) byID("key-body").append(this.history.element);
+      await this.history.load();
+      return true;
+    } catch (error) {
+      setText(this.note, error.message);
+      if (this === current && editors.has(this.encoded)) replace(this.main, editors.get(this.encoded).form);
+      return false;
     }
-  } catch (error) {
-    if (key !== current) return;
-    end = error.message.includes("compacted") ? "Earlier versions have been compacted." : error.message;
   }
-  key.older.disabled = false;
-  key.older.hidden = end !== "";
-  key.end = end;
-  showHistory(key);
-}
 
-/** New events of the key, from the watch. */
-function take(key, answer) {
-  if (key !== current) return;
-  if (answer.canceled) {
-    key.stream.stop();
-    setText(key.note, answer.cancel_reason || "The server has ended the watch.");
-    return;
+  take(answer) {
+    if (answer.canceled) {
+      this.stream.stop();
+      // After a compaction, the watch starts again from a new read.
+      if (answer.compact_revision) this.read().then((isRead) => isRead && this === current && this.stream.start());
+      else setText(this.note, answer.cancel_reason || "The server has ended the watch.");
+    } else if (answer.events) {
+      this.isStale = true;
+      if (!this.timer) this.readSoon(firstPause);
+    }
   }
-  key.revision = Math.max(key.revision, Number(answer.header.revision));
-  if (!answer.events) return;
-  for (const event of answer.events) {
-    const isDeletion = event.type === "DELETE";
-    key.versions.unshift({ ...event.kv, isDeletion });
-    key.isGone = isDeletion;
-  }
-  key.versions.length = Math.min(key.versions.length, 200);
-  showValue(key, key.isGone ? undefined : key.versions[0]);
-  showHistory(key);
-}
 
-function showValue(key, pair) {
-  if (!pair) {
-    key.value.replaceChildren(element("p", {}, "This key does not exist now."));
-    return;
+  readSoon(pause) {
+    this.timer = setTimeout(async () => {
+      this.isStale = false;
+      await this.read();
+      this.timer = undefined;
+      if (this.isStale && this === current) this.readSoon(laterPause);
+    }, pause);
   }
-  const bytes = fromBase64(pair.value);
-  const facts = [
-    // Of a long value, only the beginning is shown.
-    ["Size", isText(bytes) ? size(bytes.length) : `${size(bytes.length)}, not text`],
-    ["Changed at", `revision ${count(pair.mod_revision)}`],
-    ["Created at", `revision ${count(pair.create_revision)}`],
-    ["Version", count(pair.version)],
-    pair.lease && ["Lease", hex(pair.lease)],
-  ];
-  const command = `moonctl get ${quoteBytes(key.bytes)}`;
-  key.value.replaceChildren(
-    bytes.length === 0 ? element("p", { class: "empty" }, "The value is empty.") : element("pre", { class: "value", tabindex: 0, "aria-label": "Value" }, excerpt(bytes, mostShownBytes)),
-    element("dl", { class: "facts" }, facts.filter(Boolean).map(([name, fact]) => [element("dt", {}, name), element("dd", {}, fact)])),
-    element("div", { class: "command" }, element("pre", {}, element("code", {}, command)), copyButton(() => command)),
-  );
-}
 
-function showHistory(key) {
-  const items = key.versions.map((pair) => {
-    const revision = `revision ${count(pair.mod_revision)}`;
-    if (pair.isDeletion) return element("li", {}, `${revision}  deleted`);
-    return element("li", {}, `${revision}  `, element("code", {}, excerpt(fromBase64(pair.value), 200) || "(empty)"));
-  });
-  key.list.replaceChildren(...items, key.end && element("li", { class: "hint" }, key.end));
+  show() {
+    const { pair, isHidden } = this;
+    const editor = !isHidden && editors.get(this.encoded);
+    if (editor) {
+      if (!editor.form.isConnected) replace(this.main, editor.form);
+      if (!editor.isSaving) editor.notice(pair);
+      return;
+    }
+    const hadFocus = this.main.contains(document.activeElement);
+    const bytes = fromBase64(pair?.value);
+    const facts = [
+      !isHidden && ["Size", isText(bytes) ? size(bytes.length) : `${size(bytes.length)}, not text`],
+      ["Changed at", `revision ${count(pair?.mod_revision)}`],
+      ["Created at", `revision ${count(pair?.create_revision)}`],
+      ["Version", count(pair?.version)],
+      pair?.lease && ["Lease", hex(pair.lease)],
+    ];
+    replace(
+      this.main,
+      !pair ? element("p", {}, "This key does not exist now.") : isHidden ? element("p", { class: "secret" }, "The value is secret.") : showValue(bytes),
+      element(
+        "div",
+        { class: "row" },
+        isHidden ? button("Show the value", () => this.reveal(), { id: "reveal" }) : button(pair ? "Edit" : "Create", () => this.edit(), { id: "edit", class: "primary" }),
+        pair && button("Delete", () => this.delete(), { id: "delete", class: "danger" }),
+      ),
+      pair && element("dl", { class: "facts" }, facts.filter(Boolean).map(([name, fact]) => [element("dt", {}, name), element("dd", {}, fact)])),
+      pair && commandBox(moonctl("get", [this.bytes])),
+    );
+    if (hadFocus) this.main.querySelector("button").focus();
+  }
+
+  reveal() {
+    this.isHidden = false;
+    this.read();
+  }
+
+  edit() {
+    const encoded = this.encoded;
+    function onEnd(key) {
+      editors.delete(encoded);
+      // The user may have left the key and opened it again.
+      if (current?.encoded !== encoded) return;
+      current.result.tell(key ? "Saved." : "", "done");
+      current.shown = undefined;
+      if (key) current.read();
+      else current.show();
+    }
+    editors.set(encoded, new Editor({ key: this.bytes, base: this.pair, onEnd }));
+    this.result.tell("");
+    this.show();
+    editors.get(encoded).focus();
+  }
+
+  async delete() {
+    const write = conditionalWrite(this.bytes, undefined, this.pair);
+    try {
+      const details = showDryRun(await dryRun({ request_txn: write.txn }));
+      const warning = "Its history can restore it until the next compaction.";
+      if (!(await confirm({ title: `Delete ${show(this.bytes)}?`, warning, details, command: moonctl(`del${write.flags}`, [this.bytes]), action: "Delete" }))) return;
+      await commit(write);
+      this.result.tell("Deleted.", "done");
+    } catch (error) {
+      this.result.tell(error.message, "problem");
+    }
+  }
 }

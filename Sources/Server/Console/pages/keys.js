@@ -1,120 +1,177 @@
 // The view "Keys": folders and keys below a prefix, page by page.
 
 import { call, Stream } from "./gateway.js";
-import { after, excerpt, fromBase64, parse, prefixEnd, prefixRange, show, startsWith, toBase64 } from "./bytes.js";
+import { after, compare, fromBase64, isOpen, parse, prefixEnd, prefixRange, show, startsWith, toBase64 } from "./bytes.js";
+import { moonctl } from "./command.js";
 import { byID, element, setText } from "./dom.js";
 import { clock, count, plural } from "./format.js";
-import { closeKey, openKey } from "./key.js";
+import { closeKey, forgetEditors, keyAddress as address, openKey, openNewKey } from "./key.js";
+import { confirm } from "./operation.js";
+import { summary } from "./value.js";
+import { viewer } from "./viewer.js";
+import { dryRun, showDryRun } from "./write.js";
 
 const pageLength = 50;
 /** Keys that one call returns. A folder with more keys costs one call, because the next one skips it. */
 const batchLength = 100;
 const mostCalls = 10;
+/** The default limit on the operations of a transaction is 128. */
+const countsAtOnce = 100;
 const slash = 0x2f;
 
-let prefix = new Uint8Array();
+/** Undefined until the view has been opened. */
+let prefix;
 let isFlat = false;
+let pageStart;
 let nextStart;
 let turn = 0;
 
-function address(kind, bytes) {
-  return `#keys/${kind}/${encodeURIComponent(toBase64(bytes))}`;
-}
-
-/** Shows what the address of the page names: `#keys/in/PREFIX` or `#keys/key/KEY`, both in Base64. */
+/** Shows what the address of the page names: `#keys/in/PREFIX`, `#keys/new/PREFIX` or `#keys/key/KEY`, all in Base64. */
 export function openKeys() {
   const [, kind, encoded] = location.hash.slice(1).split("/");
   let bytes;
   try {
-    bytes = fromBase64(decodeURIComponent(encoded ?? ""));
+    bytes = kind ? fromBase64(decodeURIComponent(encoded ?? "")) : viewer.home;
   } catch {
-    bytes = new Uint8Array();
+    bytes = viewer.home;
   }
   if (kind === "key") {
-    if (byID("key-list").childElementCount === 0) browse(bytes.slice(0, bytes.lastIndexOf(slash) + 1));
+    if (!prefix || !startsWith(bytes, prefix)) browse(bytes.slice(0, bytes.lastIndexOf(slash) + 1));
     openKey(bytes);
-    markCurrent();
+  } else if (kind === "new") {
+    if (!prefix) browse(bytes);
+    openNewKey(bytes);
   } else {
     closeKey();
     browse(bytes);
   }
+  markCurrent();
+}
+
+/** Removes everything that the last user has seen or typed. */
+export function forgetKeys() {
+  watch.stop();
+  closeKey();
+  forgetEditors();
+  prefix = undefined;
+  turn += 1;
+  for (const id of ["key-list", "changes", "path", "keys-result"]) byID(id).replaceChildren();
 }
 
 function browse(newPrefix) {
   if (String(newPrefix) !== String(prefix)) watch.stop();
   prefix = newPrefix;
   byID("prefix-form").elements.prefix.value = show(prefix);
+  setText(byID("keys-result"), "");
   showPath();
-  load(prefix.length ? prefix : Uint8Array.of(0));
+  load();
 }
 
 function showPath() {
   const parts = [element("a", { href: address("in", new Uint8Array()) }, "all keys")];
-  for (let end = prefix.indexOf(slash); end >= 0; end = prefix.indexOf(slash, end + 1)) {
-    const start = prefix.lastIndexOf(slash, end - 1) + 1;
-    const name = show(prefix.slice(end === 0 ? 0 : start, end + 1));
-    parts.push(element("a", { href: address("in", prefix.slice(0, end + 1)) }, name));
+  for (let start = 0, end = folderEnd(prefix, 0); end > 0; start = end, end = folderEnd(prefix, end)) {
+    parts.push(element("a", { href: address("in", prefix.slice(0, end)) }, show(prefix.slice(start, end))));
   }
   byID("path").replaceChildren(...parts);
 }
 
-/** The keys from `start` on, as entries: folders end with a slash, and the next call skips what is in them. */
+/** The length of the first folder that is longer than `start` bytes; 0 if there is none. A leading slash is no folder. */
+function folderEnd(key, start) {
+  return key.indexOf(slash, Math.max(start, 1)) + 1;
+}
+
+function encoded({ key, end }) {
+  return { key: toBase64(key), range_end: toBase64(end) };
+}
+
+/** The readable keys from `start` on, as entries: folders end with a slash, and the next call skips what is in them. */
 async function readPage(start) {
-  const end = toBase64(prefixEnd(prefix));
-  const entries = [];
+  const [length, parts, entries] = [prefix.length, viewer.within(prefix), []];
   for (let calls = 0; calls < mostCalls; calls += 1) {
-    const answer = await call("kv/range", {
-      key: toBase64(start), range_end: end, limit: batchLength, keys_only: true, serializable: true,
-    });
+    const part = parts.find(({ end }) => isOpen(end) || compare(start, end) < 0);
+    if (!part) return { entries };
+    const range = { key: compare(part.key, start) > 0 ? part.key : start, end: part.end };
+    const answer = await call("kv/range", { ...encoded(range), limit: batchLength, keys_only: true, serializable: true });
     for (const pair of answer.kvs ?? []) {
       const key = fromBase64(pair.key);
       const last = entries.at(-1);
       if (last?.isFolder && startsWith(key, last.bytes)) continue;
       if (entries.length === pageLength) return { entries, next: key };
-      const border = isFlat ? -1 : key.indexOf(slash, prefix.length);
-      const isFolder = border >= 0 && border < key.length - 1;
-      entries.push({ isFolder, bytes: isFolder ? key.slice(0, border + 1) : key });
-      start = key;
+      const end = isFlat ? 0 : folderEnd(key, length);
+      entries.push({ isFolder: end > 0, bytes: end > 0 ? key.slice(0, end) : key });
     }
-    if (!answer.more) return { entries };
+    if (!answer.more && part === parts.at(-1)) return { entries };
     const last = entries.at(-1);
-    start = last.isFolder ? prefixEnd(last.bytes) : after(last.bytes);
+    const skipped = !last ? start : last.isFolder ? prefixEnd(last.bytes) : after(last.bytes);
+    start = answer.more || compare(skipped, part.end) > 0 ? skipped : part.end;
   }
   return { entries, next: start };
 }
 
-/** How many keys are in each folder, in one call. */
-async function countFolders(folders) {
-  if (folders.length === 0) return [];
-  const success = folders.map((folder) => ({
-    request_range: { ...prefixRange(folder.bytes), count_only: true, serializable: true },
-  }));
-  const answer = await call("kv/txn", { success });
-  return answer.responses.map((response) => Number(response.response_range.count ?? 0));
+/** How many readable keys each prefix has. */
+async function countKeys(prefixes) {
+  const parts = prefixes.flatMap((each, index) => viewer.within(each).map((range) => ({ range, index })));
+  const counts = prefixes.map(() => 0);
+  for (let first = 0; first < parts.length; first += countsAtOnce) {
+    const batch = parts.slice(first, first + countsAtOnce);
+    const success = batch.map(({ range }) => ({ request_range: { ...encoded(range), count_only: true, serializable: true } }));
+    const answer = await call("kv/txn", { success });
+    answer.responses.forEach((response, at) => (counts[batch[at].index] += Number(response.response_range.count ?? 0)));
+  }
+  return counts;
 }
 
+/** @param {Uint8Array} [start] the first key of the page, unless it is the first page */
 async function load(start) {
   turn += 1;
   const mine = turn;
-  const isFirst = start.length <= Math.max(prefix.length, 1);
+  pageStart = start;
   setText(byID("key-count"), "Loading…");
+  byID("delete-prefix").hidden = true;
   try {
-    const { entries, next } = await readPage(start);
+    const { entries, next } = await readPage(start ?? prefix);
+    if (mine !== turn) return;
     const folders = entries.filter((entry) => entry.isFolder);
-    const [total, ...counts] = await countFolders([{ bytes: prefix }, ...folders]);
+    const [total, ...counts] = await countKeys([prefix, ...folders.map((folder) => folder.bytes)]);
     if (mine !== turn) return;
     folders.forEach((folder, index) => (folder.count = counts[index]));
     nextStart = next;
     byID("key-list").replaceChildren(...entries.map(entryItem));
-    setText(byID("key-count"), total === 0 ? "No keys here." : plural(total, "key"));
+    const isPartial = !viewer.mayReadAll(prefix);
+    setText(byID("key-count"), total ? plural(total, "key") + (isPartial ? " that you may read" : "") : isPartial ? "No keys that you may read." : "No keys here.");
+    byID("delete-prefix").hidden = total === 0 || prefix.length === 0 || isPartial;
     byID("next-page").hidden = next === undefined;
-    byID("first-page").hidden = isFirst;
+    byID("first-page").hidden = start === undefined;
     markCurrent();
   } catch (error) {
     if (mine !== turn) return;
     byID("key-list").replaceChildren();
-    setText(byID("key-count"), error.message);
+    // The console cannot know what a plugin allows.
+    setText(byID("key-count"), error.isForbidden ? "A policy does not let you list these keys. Enter a prefix that you may read." : error.message);
     byID("next-page").hidden = true;
+  }
+}
+
+async function deletePrefix() {
+  const [doomed, range] = [prefix, prefixRange(prefix)];
+  const tell = (text, kind) => {
+    byID("keys-result").className = `result ${kind}`;
+    setText(byID("keys-result"), text);
+  };
+  try {
+    const [[total], answer] = await Promise.all([countKeys([doomed]), dryRun({ request_delete_range: range })]);
+    const question = {
+      title: `Delete ${plural(total, "key")}?`,
+      warning: `This deletes every key that begins with ${show(doomed)}, also one that is created meanwhile.`,
+      details: showDryRun(answer),
+      command: moonctl("del --prefix", [doomed]),
+      action: `Delete ${plural(total, "key")}`,
+    };
+    if (!(await confirm(question))) return;
+    tell(`Deleted ${plural((await call("kv/deleterange", range)).deleted ?? 0, "key")}.`, "done");
+    load();
+  } catch (error) {
+    tell(error.message, "problem");
   }
 }
 
@@ -139,37 +196,42 @@ byID("prefix-form").addEventListener("submit", (event) => {
 });
 byID("prefix-form").elements.flat.addEventListener("change", (event) => {
   isFlat = event.target.checked;
-  load(prefix.length ? prefix : Uint8Array.of(0));
+  load();
 });
 byID("next-page").addEventListener("click", () => load(nextStart));
-byID("first-page").addEventListener("click", () => load(prefix.length ? prefix : Uint8Array.of(0)));
+byID("first-page").addEventListener("click", () => load());
+byID("new-key").addEventListener("click", () => (location.hash = address("new", prefix)));
+byID("delete-prefix").addEventListener("click", deletePrefix);
+addEventListener("keyschange", () => prefix && load(pageStart));
 
 // MARK: Live changes
 
 const mostChanges = 200;
 const shownValueLength = 300;
 
+/** Each readable part of the prefix needs a connection. */
+const mostWatches = 8;
+
 const watch = {
-  stream: undefined,
-  revision: 0,
+  streams: [],
 
   start() {
-    this.revision = 0;
-    this.stream = new Stream(
-      "watch",
+    const parts = viewer.within(prefix);
+    if (parts.length === 0 || parts.length > mostWatches) return setText(byID("watch-state"), "Choose a prefix that you may read.");
+    this.streams = parts.map((range) => {
+      const position = { revision: 0 };
       // After an interruption it goes on where it was, so no change is lost.
-      () => ({ create_request: { ...prefixRange(prefix), start_revision: this.revision ? String(this.revision + 1) : undefined } }),
-      { message: (answer) => this.take(answer), state: (state, error) => this.showState(state, error) },
-    );
+      const request = () => ({ create_request: { ...encoded(range), start_revision: position.revision ? String(position.revision + 1) : undefined } });
+      return new Stream("watch", request, { message: (answer) => this.take(answer, position), state: (state, error) => this.showState(state, error) });
+    });
     byID("watch").setAttribute("aria-pressed", "true");
     setText(byID("watch-state"), "Connecting…");
-    this.stream.start();
+    for (const stream of this.streams) stream.start();
   },
 
   stop() {
-    if (!this.stream) return;
-    this.stream.stop();
-    this.stream = undefined;
+    if (this.streams.length === 0) return;
+    for (const stream of this.streams.splice(0)) stream.stop();
     byID("watch").setAttribute("aria-pressed", "false");
     setText(byID("watch-state"), "Stopped.");
   },
@@ -181,13 +243,13 @@ const watch = {
     setText(byID("watch-state"), error.message);
   },
 
-  take(answer) {
+  take(answer, position) {
     if (answer.canceled) {
       this.stop();
       setText(byID("watch-state"), answer.cancel_reason || "The server has ended the watch.");
       return;
     }
-    this.revision = Number(answer.header.revision);
+    position.revision = Number(answer.header.revision);
     setText(byID("watch-state"), `Watching ${prefix.length ? `keys that begin with ${show(prefix)}` : "all keys"}.`);
     const list = byID("changes");
     list.prepend(...(answer.events ?? []).slice(-mostChanges).reverse().map(changeItem));
@@ -202,8 +264,8 @@ function changeItem(event) {
     {},
     `${clock(new Date())}  revision ${count(event.kv.mod_revision)}  ${event.type === "DELETE" ? "deleted" : "put"} `,
     element("a", { class: "mono", href: address("key", key) }, show(key)),
-    event.type !== "DELETE" && [" ", element("code", {}, excerpt(fromBase64(event.kv.value), shownValueLength))],
+    event.type !== "DELETE" && [" ", viewer.isSecret(key) ? "(secret)" : element("code", {}, summary(fromBase64(event.kv.value), shownValueLength))],
   );
 }
 
-byID("watch").addEventListener("click", () => (watch.stream ? watch.stop() : watch.start()));
+byID("watch").addEventListener("click", () => (watch.streams.length ? watch.stop() : watch.start()));

@@ -1,12 +1,13 @@
 // One operation: a form, the command that does the same, a question before it begins, and its result.
 
-import { byID, copyButton, element, setCommand, setText } from "./dom.js";
+import { byID, commandBox, element, replace, setCommand, setText } from "./dom.js";
 
 /** Asks before a change. The command stands in the question, so one sees exactly what will happen. */
-export function confirm({ title, warning, command, action }) {
+export function confirm({ title, warning, details, command, action }) {
   const dialog = byID("confirm");
   setText(byID("confirm-title"), title);
   setText(byID("confirm-text"), warning);
+  replace(byID("confirm-details"), details);
   setCommand(byID("confirm-command"), command);
   setText(byID("confirm-yes"), action);
   dialog.showModal();
@@ -19,7 +20,7 @@ export function confirm({ title, warning, command, action }) {
 export class Operation {
   /**
    * @param {object} parts
-   *   title, text: what it is for; action: the button's text; inputs: elements of the form;
+   *   title, text: what it is for; action: the button's text; inputs: elements of the form; parent: its place;
    *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
    *   choice(): what exactly is asked for, because the form can change while the question is open;
    *   warning(choice): what to know before it begins; run(choice): does just that and returns the message to show
@@ -27,7 +28,7 @@ export class Operation {
   constructor(parts) {
     Object.assign(this, parts);
     const id = `operation-${this.title.toLowerCase().replaceAll(" ", "-")}`;
-    this.code = element("code", {});
+    this.box = commandBox();
     this.button = element("button", {}, this.action);
     this.result = element("p", { role: "status" });
     this.hint = element("p", { class: "hint", id: `${id}-hint` });
@@ -36,7 +37,7 @@ export class Operation {
       "form",
       { onsubmit: (event) => this.submit(event), oninput: () => this.refresh() },
       this.inputs,
-      element("div", { class: "command" }, element("pre", { "aria-label": "Command" }, this.code), copyButton(() => this.code.textContent)),
+      this.box,
       element("div", { class: "row" }, this.button, this.hint),
       this.result,
     );
@@ -44,15 +45,15 @@ export class Operation {
       "section",
       { class: "panel", "aria-labelledby": id },
       element("h2", { id }, this.title),
-      element("p", { class: "hint" }, this.text),
+      this.text && element("p", { class: "hint" }, this.text),
       this.form,
     );
-    byID("operations").append(this.panel);
+    (this.parent ?? byID("operations")).append(this.panel);
   }
 
   refresh() {
     if (this.isRunning) return;
-    setCommand(this.code, this.command());
+    this.box.set(this.command());
     const problem = this.problem?.() ?? "";
     setText(this.hint, problem);
     this.button.disabled = problem !== "";

@@ -2,6 +2,7 @@
 
 import { call } from "./gateway.js";
 import { cluster } from "./cluster.js";
+import { moonctl } from "./command.js";
 import { byID, element } from "./dom.js";
 import { count, hex, size } from "./format.js";
 import { Operation } from "./operation.js";
@@ -10,17 +11,13 @@ import { refreshReplacement, replacement } from "./replace.js";
 const revision = element("input", { type: "number", min: 1, step: 1, required: true, name: "revision" });
 const target = element("select", { name: "target" });
 
-function endpoints(id) {
-  return `--endpoints=${cluster.endpoints(id)}`;
-}
-
 const operations = [
   new Operation({
     title: "Compact",
     text: "Removes the history before a revision, which frees space. Current values stay.",
     inputs: element("label", {}, "Revision", revision),
     action: "Compact",
-    command: () => `moonctl compaction --physical ${revision.value || "REVISION"} ${endpoints()}`,
+    command: () => moonctl("compaction --physical", [revision.value || "REVISION"]),
     choice: () => revision.value,
     warning: () => "Earlier revisions can no longer be read, and watchers that still need them must start again.",
     async run(wanted) {
@@ -33,7 +30,7 @@ const operations = [
     text: "Rebuilds the database file of this member, which returns free space to the file system.",
     inputs: [],
     action: "Defragment",
-    command: () => `moonctl defrag ${endpoints(cluster.own)} --command-timeout=30m`,
+    command: () => moonctl("defrag --command-timeout=30m", [], cluster.endpoints(cluster.own)),
     warning: () => `The file has ${size(cluster.figures.db_size)}, of which ${size(cluster.figures.db_size_in_use)} are in use. The member keeps serving requests.`,
     async run() {
       const before = Number(cluster.figures.db_size);
@@ -47,7 +44,7 @@ const operations = [
     text: "Lets writes pass again after an alarm. Remove its cause first.",
     inputs: [],
     action: "Disarm",
-    command: () => `moonctl alarm disarm ${endpoints()}`,
+    command: () => moonctl("alarm disarm"),
     problem: () => (cluster.figures?.alarms?.length ? "" : "No alarm is active."),
     warning: () => "If the cause remains, the alarm comes back, and data can be lost after a CORRUPT alarm.",
     async run() {
@@ -62,7 +59,7 @@ const operations = [
     text: "Makes another member the leader, for example before you stop this one.",
     inputs: element("label", {}, "New leader", target),
     action: "Move",
-    command: () => `moonctl move-leader ${target.value ? hex(target.value) : "MEMBER_ID"} ${endpoints(cluster.leader)}`,
+    command: () => moonctl("move-leader", [target.value ? hex(target.value) : "MEMBER_ID"], cluster.endpoints(cluster.leader)),
     problem() {
       if (!cluster.leader) return "There is no leader.";
       if (!cluster.leads) return `Only the leader can do this. Open the console of ${cluster.name(cluster.leader)}.`;

@@ -2,7 +2,7 @@
 
 import { cluster } from "./cluster.js";
 import { Chart } from "./chart.js";
-import { show, fromBase64 } from "./bytes.js";
+import { fromBase64, showRange } from "./bytes.js";
 import { badge, byID, element, fill, setText } from "./dom.js";
 import { count, hex, microseconds, plural, rate, seconds, size } from "./format.js";
 
@@ -154,7 +154,7 @@ export function showDetails(now) {
     byID("watchers").tBodies[0],
     (now.watchers ?? []).map((watcher) => [
       watcher.peer,
-      element("code", {}, range(fromBase64(watcher.key), fromBase64(watcher.range_end))),
+      element("code", {}, showRange(fromBase64(watcher.key), fromBase64(watcher.range_end))),
       count(watcher.behind),
     ]),
     "All watchers of this member are up to date.",
@@ -163,9 +163,4 @@ export function showDetails(now) {
 
 export function refuseDetails(text) {
   for (const id of ["leases", "watchers"]) fill(byID(id).tBodies[0], [], text);
-}
-
-function range(key, end) {
-  if (end.length === 0) return show(key);
-  return end.length === 1 && end[0] === 0 ? `${show(key)} and all after it` : `${show(key)} … ${show(end)}`;
 }

@@ -6,6 +6,7 @@
 import { call } from "./gateway.js";
 import { cluster } from "./cluster.js";
 import { quote } from "./bytes.js";
+import { moonctl } from "./command.js";
 import { element, setCommand } from "./dom.js";
 import { hex } from "./format.js";
 import { Operation } from "./operation.js";
@@ -74,7 +75,7 @@ export const replacement = new Operation({
   text: "Brings in a new member for a dead one, step by step. The cluster keeps its quorum all the time.",
   inputs: [element("label", {}, "Old member", old), element("div", { class: "row" }, element("label", { class: "grow" }, "Name of the new one", name), element("label", { class: "grow" }, "Its peer URL", url)), list],
   action: "Do the next step",
-  command: () => `moonctl member replace ${old.value ? hex(old.value) : "OLD_ID"} ${quote(name.value || "NAME")} --peer-urls=${quote(url.value || "URL")} --yes --endpoints=${cluster.endpoints()}`,
+  command: () => moonctl(`member replace --peer-urls=${quote(url.value || "URL")} --yes`, [old.value ? hex(old.value) : "OLD_ID", name.value || "NAME"], cluster.endpoints()),
   problem() {
     if (!old.value || !name.value || !url.value) return "Choose the old member, and enter a name and a peer URL.";
     const step = nextStep();

@@ -4,7 +4,9 @@ import MoonraftText
 package struct AuditView {
     /// The record of one request: that of its result, or that of the decision if there is no other.
     package struct Row {
-        fileprivate let record: JSONValue
+        package let record: JSONValue
+        /// The record as it is in its file.
+        package let line: [UInt8]
         package let time: String
         package let id: String
     }
@@ -17,7 +19,7 @@ package struct AuditView {
             guard let record = try? JSONValue.parse(line, .lenient), let id = record["id"]?.string,
                 let time = record["time"]?.string
             else { continue }
-            let row = Row(record: record, time: time, id: id)
+            let row = Row(record: record, line: line, time: time, id: id)
             if let place = places[id] {
                 if record["stage"]?.string == "completed" { rows[place] = row }
             } else {
@@ -54,7 +56,7 @@ package struct AuditView {
         // The node stopped before it could write how the request ended, or no plugin wants that record.
         if record["stage"]?.string == "decided" { return "allowed" }
         if record["outcome"]?.string == "unknown" { return "unknown" }
-        return integer(record["code"]) == 0 ? "done" : "failed"
+        return record["code"]?.integer == 0 ? "done" : "failed"
     }
 
     private static func who(_ record: JSONValue) -> String {
@@ -63,15 +65,17 @@ package struct AuditView {
         return "\(user)@\(peer)"
     }
 
-    private static func integer(_ value: JSONValue?) -> Int64? {
-        if case .integer(let number)? = value { return number }
-        return nil
-    }
-
     private static let operationsInLine = 3
 
+    private static func isDryRun(_ record: JSONValue) -> Bool { record["rpc"]?.string == "dry_run" }
+
+    /// The operations that ran. A dry run has none, so its skipped ones are shown.
+    private static func operations(_ record: JSONValue) -> [JSONValue] {
+        record[isDryRun(record) ? "skipped" : "ops"]?.items ?? []
+    }
+
     private static func call(_ record: JSONValue) -> String {
-        let ops = record["ops"]?.items ?? []
+        let ops = operations(record)
         let isAlone = ops.count == 1 && ops[0]["kind"]?.string == record["rpc"]?.string
         var text = ops.prefix(operationsInLine).map { operation($0, isAlone: isAlone) }.joined(separator: ", ")
         let more = max(0, ops.count - operationsInLine) + omitted(record)
@@ -81,16 +85,16 @@ package struct AuditView {
     }
 
     private static func omitted(_ record: JSONValue) -> Int {
-        Int(Int32(clamping: integer(record["ops_omitted"]) ?? 0))
+        Int(Int32(clamping: record["ops_omitted"]?.integer ?? 0))
     }
 
     /// What the request did, beyond its code.
     private static func effects(_ record: JSONValue) -> [String] {
         var effects: [String] = []
         if let branch = record["branch"]?.string { effects.append("\(shown(branch)) branch") }
-        if let deleted = integer(record["deleted"]) { effects.append("\(deleted) deleted") }
+        if let deleted = record["deleted"]?.integer { effects.append("\(deleted) deleted") }
         if record["applied"] != nil { effects.append("applied despite the error") }
-        if let count = integer(record["details"]?["count"]) { effects.append("count \(count)") }
+        if let count = record["details"]?["count"]?.integer { effects.append("count \(count)") }
         return effects
     }
 
@@ -99,7 +103,7 @@ package struct AuditView {
         var text = record["rpc"]?.string ?? ""
         if let name = record["name"]?.string { text += " " + shown(name) }
         // Files of earlier versions have numbers.
-        if let lease = record["lease"]?.string ?? integer(record["lease"]).map(LeaseText.encode) {
+        if let lease = record["lease"]?.string ?? record["lease"]?.integer.map(LeaseText.encode) {
             text += " lease " + shown(lease)
         }
         return text
@@ -112,12 +116,12 @@ package struct AuditView {
             if let text = op[name]?.string { return shown(text) }
             if let text = op[name + "_b64"]?.string { return "base64:" + text }
             if isWhole, let start = key(name + "_prefix", isWhole: false) {
-                return "\(start)… (\(integer(op[name + "_size"]) ?? 0) bytes)"
+                return "\(start)… (\(op[name + "_size"]?.integer ?? 0) bytes)"
             }
             return op[name + "_hash"]?.string.map { "hash:" + $0 }
         }
         if let start = key("key") { parts.append(key("range_end").map { "\(start)..\($0)" } ?? start) }
-        if let size = integer(op["value_size"]) { parts.append(size == 1 ? "(1 byte)" : "(\(size) bytes)") }
+        if let size = op["value_size"]?.integer { parts.append(size == 1 ? "(1 byte)" : "(\(size) bytes)") }
         return parts.joined(separator: " ")
     }
 
@@ -141,14 +145,16 @@ package struct AuditView {
         if let member = record["member"]?.string { lines.append(("member", member)) }
         lines.append(("user", who(record) + roles(record)))
         lines.append(("call", subject(record)))
-        for op in record["ops"]?.items ?? [] {
+        for op in operations(record) {
             var text = operation(op)
             if let path = op["path"]?.string { text = "\(path): \(text)" }
             if let value = op["value"]?.string { text += " = " + shown(value) }
-            if let deleted = integer(op["deleted"]) { text += " (\(deleted) deleted)" }
+            if let deleted = op["deleted"]?.integer { text += " (\(deleted) deleted)" }
             lines.append(("", text))
         }
-        if let skipped = record["skipped"]?.items?.count { lines.append(("", "\(skipped) more did not run")) }
+        if !isDryRun(record), let skipped = record["skipped"]?.items?.count {
+            lines.append(("", "\(skipped) more did not run"))
+        }
         if omitted(record) > 0 { lines.append(("", "\(omitted(record)) more did not fit into the record")) }
         if case .object(let details)? = record["details"] {
             for (name, value) in details {
@@ -156,14 +162,14 @@ package struct AuditView {
             }
         }
         var result = ([outcome(record)] + effects(record)).joined(separator: ", ")
-        if let code = integer(record["code"]), code != 0 { result += ", " + name(ofCode: Int(clamping: code)) }
+        if let code = record["code"]?.integer, code != 0 { result += ", " + name(ofCode: Int(clamping: code)) }
         if let message = record["message"]?.string { result += ": " + shown(message) }
         lines.append(("result", result))
         for decision in record["plugins"]?.items ?? [] {
             let parts = ["id", "hook", "verdict", "text"].compactMap { decision[$0]?.string }
             lines.append(("plugin", parts.map(shown).joined(separator: "  ")))
         }
-        if let revision = integer(record["revision"]) { lines.append(("revision", "\(revision)")) }
+        if let revision = record["revision"]?.integer { lines.append(("revision", "\(revision)")) }
         if let total = record["us"]?["total"]?.number { lines.append(("took", "\(total / 1000) ms")) }
         return lines.map { name, text in
             name + String(repeating: " ", count: max(1, 10 - name.count)) + text + "\n"

@@ -1,0 +1,58 @@
+import MoonraftKVCodec
+
+/// What a put, a delete or a transaction would do if it were the next entry.
+package struct DryRunResult: Equatable, Sendable {
+    /// Why it would be rejected; nil if it would be applied.
+    package var error: ApplyError?
+    /// As in `ApplyResult.unmet`.
+    package var unmet: [Int] = []
+    /// False if a transaction would take its failure branch.
+    package var succeeds = true
+    /// The paths of the operations that would run.
+    package var paths: Set<String> = []
+}
+
+extension StateMachine {
+    /// Makes the checks of apply and changes nothing. Tracked reads are not checked, because a conflict only repeats the
+    /// evaluation. The caller must not hold a batch of the store.
+    package func dryRun(_ entry: [UInt8]) -> DryRunResult {
+        store.beginBatch()
+        let hadReadDamage = hasReadDamage
+        hasReadDamage = false
+        defer {
+            (openAdditions, hasReadDamage) = (nil, hadReadDamage)
+            store.endBatch()
+        }
+        var result = DryRunResult()
+        entry.withUnsafeBytes { entry in
+            do throws(ApplyError) {
+                try dryRun(try Command.parse(entry), into: &result)
+            } catch {
+                result.error = error
+            }
+        }
+        return hasReadDamage ? DryRunResult(error: .dataLoss) : result
+    }
+
+    private func dryRun(_ command: Command.Parts, into result: inout DryRunResult) throws(ApplyError) {
+        let requester = try admit(command)
+        let additions = command.additions.isEmpty ? Additions() : try Additions(command.additions)
+        let plan = try WritePlan(self, command.kind, command.body, additions)
+        (result.succeeds, result.paths) = (plan.succeeds, plan.paths)
+        openAdditions = OpenAdditions(writes: [], leases: additions.leases, now: .never)
+        try check(additions.leases, plan.added, command)
+        let (unmet, forbids) = try evaluate(command.requirements, command.kind, command.body, plan)
+        result.unmet = unmet
+        if forbids { throw .requirementNotMet }
+
+        store.begin(reader: reader)
+        defer { store.commit(reason: .client) }
+        for put in plan.puts {
+            try checkLease(of: put, requester)
+            try rejectGrowth(cost: QuotaCost.put(put))
+            guard fitsQuota(cost: QuotaCost.put(put)) else { throw .noSpace }
+            if put.lease != 0 && !hasLease(put.lease) { throw .leaseNotFound }
+            if put.ignoreValue || put.ignoreLease, store.metadata(inTransaction: put.key) == nil { throw .keyNotFound }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+import Glibc
+
+/// Reads the files of a sink in blocks of whole lines, newest block first, while a node may append to them, rename and
+/// delete them.
+package struct BackwardLineReader {
+    private let sink: String
+    private let isWanted: (String) -> Bool
+    /// The files that have not been opened, oldest first.
+    private var unread: [String]
+    private var seen: Set<LineReader.Identity> = []
+    private var current: (reader: LineReader, end: Int?)?
+    /// The file that ``previous()`` has read, or could not read.
+    package private(set) var path: String
+
+    /// - Parameters:
+    ///   - sink: the path of the current file.
+    ///   - isWanted: whether a rotated file is needed.
+    package init(sink: String, isWanted: @escaping (String) -> Bool) {
+        self.sink = sink
+        self.isWanted = isWanted
+        (unread, path) = ([sink], sink)
+    }
+
+    /// The lines before those of the last call, each with its newline; nil after the oldest.
+    package mutating func previous() throws(FileReading.Failure) -> [UInt8]? {
+        while current == nil {
+            guard let file = unread.popLast() else { return nil }
+            path = file
+            if access(file, F_OK) == 0 {
+                let reader = try LineReader(file)
+                if seen.insert(reader.identity).inserted { current = (reader, nil) }
+            }
+            // Only now, so a rotation in between cannot hide a file.
+            if file == sink { unread = RotatedFiles.all(of: sink).dropLast().filter(isWanted) }
+        }
+        guard let (reader, end) = current else { return nil }
+        let (lines, start) = try reader.lines(before: end)
+        current = start == 0 ? nil : (reader, start)
+        return lines
+    }
+}

@@ -1,0 +1,80 @@
+import ArgumentParser
+import FoundationEssentials
+import Moonraft
+import MoonraftAuditView
+import MoonraftWire
+
+/// `audit`: searches the audit files of all members through one of them.
+struct AuditCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "audit", abstract: "Searches the audit records of all members.",
+        discussion: """
+            The command fails if a member could not be searched completely. It still prints what it has found.
+
+            EXAMPLES:
+              # Why was this request rejected?
+              moonctl audit --id m2/mjgq3k2x-0.5
+              # What has alice changed in the last hour?
+              moonctl audit --by alice --writes --since 1h
+              # Rejections below a prefix, as JSON lines
+              moonctl audit --prefix /prod/ --refused -w json
+            """)
+
+    @Option(help: "Everything about the request with this id, which ends the message of a rejection.") var id = ""
+    @Option(help: ArgumentHelp("Requests of this user; \"\" for callers without a name.", valueName: "user"))
+    var by: String?
+    @Option(help: "Requests that name this key, or keys with this prefix.") var prefix: RawArgument?
+    @Option(
+        help: ArgumentHelp(
+            "From this time on, in UTC: 1h30m (ago), 10:30 (today), 2026-01-31 or RFC 3339.", valueName: "time"))
+    var since = ""
+    @Option(help: ArgumentHelp("Before this time.", valueName: "time")) var until = ""
+    @Flag(help: "Rejected requests.") var refused = false
+    @Flag(help: "Requests that have changed something, or tried to.") var writes = false
+    @Option(help: "Requests that this plugin rejected, or would have rejected in another mode.") var plugin = ""
+    @Option(help: "Requests of this call, for example delete_range.") var rpc = ""
+    @Option(help: ArgumentHelp("The newest requests, up to 1000.", valueName: "count")) var last: UInt32 = 100
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        guard (1...1000).contains(last) else { throw .badArguments("--last must be from 1 to 1000") }
+        let session = try Session(self, printing: nil)
+        let isJSON = [.json, .readableJSON].contains(session.options.format)
+        guard isJSON || session.options.format == .simple else {
+            throw CommandError(.badFeature, "audit prints only the formats simple and json")
+        }
+        let response: Moonraftpb_AuditResponse = try await session.call(.audit, request)
+        let rows = AuditView.rows(response.records.map { Array($0.utf8) })
+        var output = Output()
+        for row in rows {
+            if isJSON {
+                output.line(row.line)
+            } else if id.isEmpty {
+                output.line(AuditView.line(row))
+            } else {
+                output.text(AuditView.details(row))
+            }
+        }
+        output.flush()
+        if response.more, let first = rows.first { session.warn("For older requests, add --until=\(first.time)") }
+        if rows.isEmpty { session.warn("No record matches. An audit plugin such as audit-log writes the records.") }
+        session.warn(about: response.problems)
+        if !response.problems.isEmpty { throw CommandError(.error, nil) }
+    }
+
+    private var request: Moonraftpb_AuditRequest {
+        .with {
+            ($0.id, $0.prefix, $0.since, $0.until) = (id, Data(prefix?.bytes ?? []), since, until)
+            ($0.rejected, $0.writes, $0.plugin, $0.rpc, $0.limit) = (refused, writes, plugin, rpc, last)
+            if let by { $0.user = by }
+        }
+    }
+}
+
+extension Session {
+    func warn(about problems: [Moonraftpb_MemberProblem]) {
+        for problem in problems {
+            warn(Columns.line("Warning: records of \(problem.member) may be missing: \(problem.message)"))
+        }
+    }
+}

@@ -1,0 +1,164 @@
+// moonraftpb.Inspection/DryRun. The write takes the same admission as a real one, but in VMs without side effects. Then
+// the state machine checks its entry instead of applying it.
+
+import FoundationEssentials
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
+
+/// One dry run, from its admission to its response. Confined to the request's event loop.
+final class DryRunCall {
+    /// Each write that is shown needs the plugins' permission to read its keys.
+    private static let maximumWrites = 128
+    private static let checks: [AdmissionCheck] =
+        [.plugins, .permissions] + AdmissionCheck.dryRunHooks + [.permissions]
+
+    private var request: Request
+    private let method: Method
+    /// The operations as the client has sent them.
+    private let sent: [PluginOp]
+    private let admission: Admission
+    private var response = Moonraftpb_DryRunResponse()
+
+    private var context: LoopContext { request.context }
+    private var evaluation: HookEvaluation? { admission.evaluation }
+
+    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let (method, write) = try Self.write(in: message)
+        let sent = try write.withUnsafeBytes { write in
+            if let error = request.context.validationError(method, write) { throw error }
+            return try RequestOps.request(method, .txn, write).ops
+        }
+        if sent.contains(where: { $0.kind == .put && $0.key.withUnsafeBytes(ScriptCall.isCall) }) {
+            throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no dry run")
+        }
+        request.whenReadable(serializable: false) {
+            var request = request
+            request.hasReadIndex = true
+            write.withUnsafeBytes(DryRunCall(request, method, sent).admit)
+        }
+    }
+
+    /// The bytes of the write as the client has encoded them, so they are decoded like those of a real one.
+    private static func write(in message: UnsafeRawBufferPointer) throws -> (Method, [UInt8]) {
+        var found: (Method, [UInt8])?
+        var fields = ProtoReader(message)
+        while let tag = try fields.next() {
+            guard tag.field == 1 else {
+                try fields.skip(tag)
+                continue
+            }
+            var operation = ProtoReader(try fields.slice(tag))
+            guard let tag = try operation.next(), let method = [2: Method.put, 3: .deleteRange, 4: .txn][tag.field]
+            else {
+                continue
+            }
+            found = (method, try operation.slice(tag).array)
+        }
+        guard let found else {
+            throw RPCStatus(.invalidArgument, "moonraft: a dry run needs a put, a delete or a transaction")
+        }
+        return found
+    }
+
+    private init(_ request: Request, _ method: Method, _ sent: [PluginOp]) {
+        self.request = request
+        self.method = method
+        self.sent = sent
+        admission = Admission(request, method, Self.checks)
+    }
+
+    private func admit(_ message: UnsafeRawBufferPointer) {
+        admission.run(message) { [self] admitted, rejection, message in
+            request = admitted
+            // The response has the warnings.
+            request.call.dropTrailers()
+            response.warnings = admission.state.warnings
+            if let rejection { return finish(rejection) }
+            let entry = entry(message)
+            if Command.bodySize(of: entry) > context.options.maxRequestBytes { return finish(.requestTooLarge) }
+            let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+                switch response {
+                case .dryRun(let result?): checked(result)
+                case .dryRun(nil): request.reject(RPCStatus(.unavailable, "moonraft: this member installs a snapshot"))
+                case .rejected(let error): request.reject(RPCStatus(error))
+                default: request.reject(.unexpected(response))
+                }
+            }
+            if !context.node.dryRun(entry, query) { request.reject(.tooManyRequests) }
+        }
+    }
+
+    private func entry(_ message: UnsafeRawBufferPointer) -> [UInt8] {
+        let kind: Command.Kind = method == .put ? .put : method == .deleteRange ? .deleteRange : .txn
+        var entry = Command.encode(kind: kind, body: message, caller: request.caller, activation: request.activation)
+        if let requirements = evaluation?.dryRun?.requirements {
+            entry = Command.requiring(requirements.encoded, for: entry)
+        }
+        return evaluation?.draft.map { Command.adding($0.encoded, to: entry) } ?? entry
+    }
+
+    private func checked(_ result: DryRunResult) {
+        let outcome = evaluation?.dryRun?.requirements?.outcome(result.unmet)
+        response.warnings += outcome?.warnings ?? []
+        response.succeeded = result.succeeds
+        if let error = result.error { return finish(outcome?.denial ?? RPCStatus(error), outcome?.decisions ?? []) }
+        let writes = (evaluation?.request.ops ?? sent).enumerated().filter { _, op in
+            (op.kind == .put || op.kind == .deleteRange) && (op.path.isEmpty || result.paths.contains(op.path))
+        }
+        response.writes = writes.prefix(Self.maximumWrites).map { describe($1, at: $0) }
+        response.moreWrites = Int64(writes.count - response.writes.count)
+        finish(.ok, outcome?.decisions ?? [])
+    }
+
+    /// A script can copy anything into a write, so only a caller who may read its keys sees what scripts have made.
+    private func describe(_ op: PluginOp, at position: Int) -> Moonraftpb_DryRunWrite {
+        var write = Moonraftpb_DryRunWrite()
+        write.isDelete = op.kind == .deleteRange
+        write.plugin = op.author?.id ?? ""
+        write.changed = op.author == nil && op != sent[position]
+        write.ttl = op.ttl
+        write.hidden = !mayRead(op)
+        if write.hidden && (write.changed || op.author != nil) { return write }
+        (write.key, write.rangeEnd, write.value) = (Data(op.key), Data(op.rangeEnd), Data(op.value))
+        guard write.isDelete, !write.hidden else { return write }
+        write.deleted = op.key.withUnsafeBytes { key in
+            op.rangeEnd.withUnsafeBytes { Int64(context.node.store.total(key: key, rangeEnd: $0).keys) }
+        }
+        return write
+    }
+
+    private func mayRead(_ op: PluginOp) -> Bool {
+        guard request.user?.mayRead(op.key, op.rangeEnd) ?? true else { return false }
+        guard let gate = request.path.gate, gate.selects(.range) else { return true }
+        let caller = request.user.map { .known(gate.identity(of: $0, request.call)) } ?? gate.identity(request.call)
+        guard let identity = try? gate.resolve(caller, hasReadIndex: true)?.get() else { return false }
+        let range = PluginRequest(rpc: .range, ops: [PluginOp(kind: .range, key: op.key, rangeEnd: op.rangeEnd)])
+        let chain = gate.dryRunPlugins
+        chain.beginRequest()
+        return chain.authorize(range, identity).isAllowed && chain.validate(range, identity).isAllowed
+    }
+
+    /// The call succeeds whatever the write would get. The audit record has the status of the write.
+    ///
+    /// - Parameter later: the decisions about requirements.
+    private func finish(_ status: RPCStatus, _ later: [DecisionRecord] = []) {
+        guard request.call.isOpen else { return request.reject(.abandoned) }
+        response.header = context.generatedHeader()
+        (response.code, response.message) = (Int32(status.code.rawValue), status.message)
+        if let records = evaluation?.dryRun?.records, request.isFromAdministrator {
+            response.decisions = (records + later).map { record in
+                .with {
+                    ($0.plugin, $0.hook) = (record.pluginID, record.hook.name)
+                    ($0.verdict, $0.text) = (record.verdict.name, record.detail?.text ?? "")
+                }
+            }
+        }
+        request.trail?.record.decisions += later
+        request.trail.take()?.completed(status)
+        request.respond(encodeMessage(response))
+    }
+}

@@ -1,0 +1,51 @@
+// The times and authors of the versions of a key. The store keeps neither.
+
+import FoundationEssentials
+import MoonraftAuditView
+import MoonraftMVCC
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftText
+import MoonraftWire
+
+extension Moonraftpb_KeyVersion {
+    init(_ version: KeyVersion, _ times: WriteTimes?) {
+        self.init()
+        (revision, deleted, valueSize) = (version.revision.main, version.isTombstone, Int64(version.valueLength))
+        guard let (after, before) = times?.written(revision) else { return }
+        (earliest, latest) = (Self.milliseconds(after ?? 0), Self.milliseconds(before))
+    }
+
+    fileprivate static func milliseconds(_ seconds: Double) -> Int64 { Int64(exactly: (seconds * 1000).rounded()) ?? 0 }
+}
+
+extension Moonraftpb_HistoryResponse {
+    /// How far the clocks of members may differ without hiding an author.
+    private static let clockToleranceMilliseconds: Int64 = 300_000
+
+    /// Finds the audit records of the versions.
+    var authorsQuery: Moonraftpb_AuditRequest {
+        .with { query in
+            query.revisions = versions.map(\.revision)
+            query.limit = UInt32(versions.count)
+            guard let earliest = versions.last?.earliest, earliest > 0 else { return }
+            query.since = Timestamp.rfc3339(Double(earliest - Self.clockToleranceMilliseconds) / 1000) ?? ""
+        }
+    }
+
+    /// - Parameter rows: the result of ``authorsQuery``.
+    mutating func addAuthors(_ rows: [AuditView.Row], of key: Data) {
+        let byRevision = Dictionary(rows.map { ($0.record["revision"]?.integer ?? 0, $0) }) { _, newer in newer }
+        for i in versions.indices {
+            guard let row = byRevision[versions[i].revision] else { continue }
+            let record = row.record
+            versions[i].requestID = row.id
+            versions[i].user = record["user"]?.string ?? record["certificate"]?.string.map { "CN=" + $0 } ?? ""
+            versions[i].peer = record["peer"]?.string ?? ""
+            let write = record["ops"]?.items?.last { $0["key"]?.string?.utf8.elementsEqual(key) == true }
+            versions[i].plugin = write?["author"]?.string ?? ""
+            guard let time = Timestamp.parse(row.time).map(Moonraftpb_KeyVersion.milliseconds) else { continue }
+            (versions[i].earliest, versions[i].latest) = (time, time)
+        }
+    }
+}

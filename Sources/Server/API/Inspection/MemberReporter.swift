@@ -1,0 +1,111 @@
+import FoundationEssentials
+import MoonraftAuditView
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftRPC
+import MoonraftWire
+import NIOCore
+import Synchronization
+
+/// Responds to queries about this member, whether they come from a client or from another member. Any thread.
+final class MemberReporter: Sendable {
+    /// Each search has a thread. Those on a disk that hangs keep their places.
+    static let maximumSearches = 8
+    /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
+    private static let searchNanoseconds: UInt64 = 2_500_000_000
+    private static let timeout = TimeAmount.milliseconds(3500)
+    private static let maximumRecordBytes = 2 << 20
+
+    private let policy: PolicyEngine?
+    private let searches = Atomic(0)
+
+    init(_ policy: PolicyEngine?) { self.policy = policy }
+
+    /// - Parameter query: a `MemberQuery`.
+    /// - Returns: a `MemberReport`. The future never fails.
+    func respond(to query: [UInt8], on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {
+        let report: EventLoopFuture<Moonraftpb_MemberReport> =
+            switch (try? Moonraftpb_MemberQuery(serializedBytes: query))?.query {
+            case .audit(let request): search(request, on: loop)
+            case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
+            case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
+            }
+        return report.map(encodeMessage)
+    }
+
+    private func search(_ request: Moonraftpb_AuditRequest, on loop: any EventLoop)
+        -> EventLoopFuture<Moonraftpb_MemberReport>
+    {
+        guard let directory = policy?.sinkDirectory else { return loop.makeSucceededFuture(.init()) }
+        guard searches.add(1, ordering: .relaxed).newValue <= Self.maximumSearches else {
+            searches.subtract(1, ordering: .relaxed)
+            return loop.makeSucceededFuture(.with { $0.problem = "too many searches are running" })
+        }
+        // A promise ignores its second result.
+        let promise = loop.makePromise(of: Moonraftpb_MemberReport.self)
+        let timer = loop.scheduleTask(in: Self.timeout) {
+            promise.succeed(.with { $0.problem = "its audit files cannot be read in time" })
+        }
+        OwnedThread(name: "audit-search") { [self] in
+            let report = Self.search(request, in: directory)
+            searches.subtract(1, ordering: .relaxed)
+            promise.succeed(report)
+        }.detach()
+        return promise.futureResult.always { _ in timer.cancel() }
+    }
+
+    private static func search(_ request: Moonraftpb_AuditRequest, in directory: String) -> Moonraftpb_MemberReport {
+        let deadline = monotonicNanoseconds() &+ searchNanoseconds
+        var report = Moonraftpb_MemberReport()
+        do {
+            let search = AuditSearch(try AuditQuery(request))
+            let sinks = AuditFiles.chains([directory]).compactMap(\.last)
+            for sink in sinks {
+                // A request has up to two records.
+                let found = try search.newest(
+                    in: sink, maximumLines: 2 * request.requestLimit, maximumBytes: maximumRecordBytes / sinks.count
+                ) { monotonicNanoseconds() > deadline }
+                report.records += found.lines.map { String(decoding: $0, as: UTF8.self) }
+                if found.isCut { report.more = true }
+                if let time = found.stoppedAt { report.problem = "there was no time to search before \(time)" }
+            }
+        } catch {
+            report.problem = "\(error)"
+        }
+        return report
+    }
+}
+
+extension Moonraftpb_AuditRequest {
+    static let maximumLimit = 1000
+
+    var requestLimit: Int { limit == 0 ? 100 : min(Int(limit), Self.maximumLimit) }
+}
+
+extension AuditQuery {
+    /// - Throws: `invalidArgument` for an unknown call or time.
+    init(_ request: Moonraftpb_AuditRequest) throws(RPCStatus) {
+        func time(_ text: String) throws(RPCStatus) -> String? {
+            if text.isEmpty { return nil }
+            if let time = AuditTime.parse(text, now: Double(wallClockNanoseconds()) / 1e9) { return time }
+            throw RPCStatus(
+                .invalidArgument,
+                "moonraft: expected a time such as 1h, 10:30 or 2026-01-31T10:30:00Z, found \(text.prefix(64).debugDescription)"
+            )
+        }
+        guard request.rpc.isEmpty || RPCKind(name: request.rpc) != nil else {
+            let names = RPCKind.allCases.map { "\($0.name)" }.joined(separator: ", ")
+            throw RPCStatus(.invalidArgument, "moonraft: there is no such call; the calls are \(names)")
+        }
+        self.init()
+        id = request.id.isEmpty ? nil : Self.id(in: request.id)
+        user = request.hasUser ? request.user : nil
+        prefix = request.prefix.isEmpty ? nil : Array(request.prefix)
+        (since, until) = (try time(request.since), try time(request.until))
+        rpc = request.rpc.isEmpty ? nil : request.rpc
+        plugin = request.plugin.isEmpty ? nil : request.plugin
+        (isRejected, isWrite, revisions) = (request.rejected, request.writes, Set(request.revisions))
+    }
+}

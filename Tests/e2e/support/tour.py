@@ -1,0 +1,52 @@
+"""The tour of README.md as it is printed, on other ports and in another directory."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+from harness import ROOT, SERVER_BINARY, eventually, free_port, moonctl_binary, run
+
+
+class Tour:
+    """Runs what `make cluster` runs after its build."""
+
+    def __init__(self, directory):
+        self.directory = Path(directory)
+        self.ports = {port: str(free_port()) for port in ("12379", "12380", "22379", "22380", "32379", "32380")}
+        self.text = self.moved((ROOT / "README.md").read_text().split("\n## A tour\n")[1].split("\n## ")[0])
+        self.blocks = re.findall(r"^```sh\n(.*?)^```", self.text, re.DOTALL | re.MULTILINE)
+        self.console = re.search(r"<(http://.*?)>", self.text)[1]
+        self.address = "127.0.0.1:" + self.ports["12379"]
+
+    def moved(self, text):
+        return re.sub(r"\b[123]23(79|80)\b", lambda port: self.ports[port[0]], text)
+
+    def __enter__(self):
+        (self.directory / "bin").mkdir()
+        links = {"bin/moonctl": moonctl_binary(), "bin/moonraft": SERVER_BINARY, "plugins": ROOT / "plugins"}
+        for name, target in links.items():
+            (self.directory / name).symlink_to(target)
+        config = self.directory / "cluster.toml"
+        config.write_text(self.moved((ROOT / "config/cluster.toml").read_text()))
+        settings = {"CONFIG": str(config), "DATA": str(self.directory / "data"), "SERVER": str(SERVER_BINARY)}
+        self.process = subprocess.Popen([ROOT / "scripts/cluster.sh"], env={**os.environ, **settings},
+                                        stdout=subprocess.DEVNULL)
+        try:
+            eventually(lambda: self.ctl("endpoint", "health", "--cluster", check=False).returncode == 0, 40)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        self.process.terminate()
+        self.process.wait(30)
+
+    def ctl(self, *arguments, **options):
+        return run([moonctl_binary(), "--endpoints", self.address, *arguments], timeout=60, **options)
+
+    def type(self, commands):
+        """Runs commands in one shell, and returns all that they print."""
+        return subprocess.run(["bash", "-c", commands], cwd=self.directory, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, timeout=120).stdout
