@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image test test-long test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package image test test-long test-upgrade test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -34,6 +34,11 @@ test-long:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test
 	scripts/test.sh --long
+
+# A rolling upgrade from a build of the previous release, and the way back.
+test-upgrade: build
+	scripts/install-deps.sh --test
+	scripts/test-upgrade.sh
 
 # The parity tests against etcd 3.5.1, then against the newest etcd that Debian has.
 test-parity:
@@ -86,6 +91,11 @@ proto:
 docs:
 	scripts/docs.sh
 
+# The pictures of the console in docs/images.
+screenshots: build
+	scripts/install-deps.sh --test
+	$$(scripts/venv.sh) scripts/screenshots.py
+
 # The simulator (docs/internals/simulation.md): bin/moonraft-sim --seed N [--trace].
 sim: build
 
@@ -98,4 +108,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-package .build-image .build-kubernetes bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist

@@ -106,7 +106,7 @@ def main():
 
         if not directory:
             for name in ("editor", "usage"):
-                take(name, ROOT / "docs/images" / (name + ".png"), 1200, 800, False)
+                take(name, ROOT / "docs/images" / (name + ".png"), 1280, 860, False)
             return
         for name in VIEWS:
             for width, height in ((400, 1800), (1400, 1000)):

@@ -57,6 +57,7 @@ if [ "${1:-}" = --long ]; then
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600
     E2E_TARGET=etcd stage "the library under faults of etcd" scripts/test-library.sh --faults 600
+    stage "upgrade from the previous release" scripts/test-upgrade.sh
     stage "planted bugs" scripts/planted-bugs.py
     stage "slow end-to-end tests" end_to_end bin -m long
     # Only the debug build checks assertions and exclusive access to memory.

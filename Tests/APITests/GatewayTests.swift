@@ -28,7 +28,9 @@ import Testing
             auth/role/grant RoleGrantPermission auth/role/revoke RoleRevokePermission lock/lock Lock lock/unlock Unlock
             procedure/call Call
             election/campaign Campaign election/proclaim Proclaim election/leader Leader election/observe Observe
-            election/resign Resign console/figures Figures console/activity Activity
+            election/resign Resign console/figures Figures console/activity Activity console/viewer Viewer
+            inspection/dryrun DryRun inspection/history History inspection/usage Usage inspection/audit Audit
+            inspection/plugins Plugins plugins/list List plugins/piece GetPiece plugins/activate Activate
             """
         var words = expected.split(whereSeparator: \.isWhitespace).map(String.init)[...]
         var names: [String: String] = [:]

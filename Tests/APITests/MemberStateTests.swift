@@ -80,7 +80,11 @@ import Testing
             still.node.status.isLearner.store(true, ordering: .relaxed)
             let rejection = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
             let served = try methods(of: still, notRejectedWith: rejection)
-            #expect(served == [.status, .range, .consoleFigures, .consoleActivity, .pluginStatus, .pluginReload])
+            #expect(
+                served == [
+                    .status, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
+                    .pluginReload,
+                ])
             #expect(still.isWaiting(try still.open(.snapshot)))
             #expect(try still.outcome(.range, Encoded.range("k")) == rejection)
             #expect(try still.outcome(.range, Encoded.range("k") { $0.serializable = true }) == .ok)
@@ -97,7 +101,7 @@ import Testing
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
-                .pluginStatus, .pluginReload, .consoleFigures,
+                .pluginStatus, .pluginReload, .consoleFigures, .consoleViewer,
             ]
             #expect(try methods(of: still, notRejectedWith: rejection) == expected)
             #expect(try still.outcome(.snapshot) == rejection)

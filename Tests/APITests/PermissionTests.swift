@@ -55,7 +55,8 @@ func withUsers(
             // Leases and locks are evaluated later, by their keys.
             let expected: Set<MoonraftAPI.Method> = [
                 .status, .memberList, .consoleFigures, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-                .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
+                .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .consoleViewer, .dryRun,
+                .history, .usage,
             ]
             #expect(try allowed("guest") == expected)
         }
@@ -85,7 +86,7 @@ func withUsers(
         }
         let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .pluginStatus, .pluginReload,
+            .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

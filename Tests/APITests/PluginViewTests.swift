@@ -24,7 +24,8 @@ import Testing
 
     @Test func everyCallHasItsOwnNameOrIsNotSeen() {
         let others: [MoonraftAPI.Method: String] = [
-            .rangeStream: "range", .consoleFigures: "status", .consoleActivity: "status", .call: "call",
+            .rangeStream: "range", .consoleFigures: "status", .consoleActivity: "status", .consoleViewer: "status",
+            .call: "call",
         ]
         for method in MoonraftAPI.Method.allCases {
             let isSeen = method.service.hasPrefix("etcdserverpb.") && method != .downgrade

@@ -74,7 +74,9 @@ import Testing
     @Test func aMessageThatCannotBeDecodedIsAnInternalErrorAsInGRPC() throws {
         try withStillNode { still throws in
             still.lead()
-            let others: [MoonraftAPI.Method] = [.snapshot, .downgrade, .consoleFigures, .consoleActivity, .importData]
+            let others: [MoonraftAPI.Method] = [
+                .snapshot, .downgrade, .consoleFigures, .consoleActivity, .consoleViewer, .importData,
+            ]
             for method in MoonraftAPI.Method.allCases where !others.contains(method) {
                 #expect(try still.outcome(method, [0xFF]).code == .internal, "\(method)")
             }

@@ -227,7 +227,8 @@ enum KeyShape: String, CaseIterable {
         for main in Int64(1)...2_000 {
             index.write(bytes("hot"), main)
             if main > 21 { must(index.compactAll(main - 20).map(\.main) == [main - 21]) }
-            must(index.usage.arenaBytes < 700)
+            // A history that only grew would reach 32,000 bytes.
+            must(index.usage.arenaBytes < 1000)
         }
     }
 

@@ -393,6 +393,18 @@ private struct RandomRun {
         for pair in live.prefix(5) {
             compare(pair.key.withUnsafeBytes { store.metadata(of: $0) }, pair)
         }
+        for key in keys.prefix(5) {
+            let expected = model.history(key)
+            for before in [.max] + expected.prefix(2).map(\.revision.main) {
+                let found = key.withUnsafeBytes { store.versions(of: $0, before: before, limit: 4) }
+                #expect(found == Array(expected.filter { $0.revision.main < before }.prefix(4)), "seed \(seed)")
+            }
+        }
+        var tree = UsageTree(prefix: [], separator: 0x2F, depth: 2, limit: 3)
+        store.measure(key: [], rangeEnd: [0], into: &tree)
+        let usage = tree.finish().root.usage
+        #expect(usage.keys == live.count && usage.liveBytes == live.reduce(0) { $0 + $1.key.count + $1.value.count })
+        #expect(usage.changes == model.versions.values.joined().count { $0.revision.main > model.compacted })
     }
 }
 

@@ -31,6 +31,17 @@ struct StoreModel {
         versions[key]?.last { $0.revision.main <= revision }
     }
 
+    /// The versions that a read or a watch can still see, newest first.
+    func history(_ key: Bytes) -> [KeyVersion] {
+        let seen = (versions[key] ?? []).filter { each in
+            each == version(key, at: max(each.revision.main, compacted))
+                && (each.pair != nil || each.revision.main >= compacted)
+        }
+        return seen.reversed().map {
+            KeyVersion(revision: $0.revision, isTombstone: $0.pair == nil, valueLength: $0.pair?.value.count ?? 0)
+        }
+    }
+
     /// Existing pairs of a range at a revision, in key order.
     func live(_ key: Bytes, _ rangeEnd: Bytes, at revision: Int64) -> [Pair] {
         select(key, rangeEnd).compactMap { version($0, at: revision)?.pair }

@@ -91,6 +91,31 @@ private final class PatientPeer {
         try body(one, two)
     }
 
+    @Test func aQueryGetsALongResponseFromEachConnectedMemberAndAFailureFromTheOthers() throws {
+        try withPair({ $0.queryTimeout = .hours(1) }) { one, two in
+            two.transport.serveQueries { query, loop in
+                loop.makeSucceededFuture(query + repeatElement(7, count: 1 << 20))
+            }
+            let absent = Member(id: 3, name: "absent", peerURLs: ["http://127.0.0.1:1"], clientURLs: [])
+            one.transport.setMembers([one.member, two.member, absent], removed: [])
+            let responses = try one.transport.queryAll([1, 2]).wait()
+            #expect(responses.map(\.member.id) == [2, 3])
+            #expect(try responses[0].result.get() == [1, 2] + repeatElement(7, count: 1 << 20))
+            #expect(throws: PeerQueryResponse.Failure.self) { try responses[1].result.get() }
+        }
+    }
+
+    @Test func aProcessThatOnlyClaimsAMembersIDCannotQuery() throws {
+        try withPair { _, two in
+            two.transport.serveQueries { _, loop in loop.makeSucceededFuture([]) }
+            var claimed = identity(1)
+            claimed.run = 99
+            let socket = RawSocket(port: try #require(PeerEndpoint(url: two.member.peerURLs[0])).port)
+            socket.send(.hello, Hello(purpose: .query, sender: claimed, targetID: 2).encoded())
+            #expect(socket.readFrame()?.kind == .rejection)
+        }
+    }
+
     @Test func eachChangeIsReportedAtOnceOnTheSameConnection() throws {
         try withPair { one, two in
             var expected = identity(1)

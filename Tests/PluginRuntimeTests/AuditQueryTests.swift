@@ -71,6 +71,37 @@ import Testing
         ]
     }
 
+    /// The numbers of the records that a search from the end finds.
+    private func newest(_ sink: String, lines: Int, bytes: Int = .max, isLate: Bool = false) throws
+        -> (numbers: [Int], result: AuditSearch.Newest)
+    {
+        let found = try AuditSearch(AuditQuery()).newest(in: sink, maximumLines: lines, maximumBytes: bytes) { isLate }
+        let ids = try found.lines.map { try JSONValue.parse($0)["id"]?.string ?? "" }
+        return (ids.map { Int($0.split(separator: ".").last ?? "") ?? -1 }, found)
+    }
+
+    @Test(arguments: [300 << 10, 64 << 20])
+    func aSearchFromTheEndLosesNoLineBetweenBlocksOrFiles(fileBytes: Int) throws {
+        let made = (0..<1000).map { Made(request: put("/\($0)" + String(repeating: "k", count: 900))) }
+        let sink = try #require(try write(made, fileBytes: fileBytes).last)
+        let all = try newest(sink, lines: 1000)
+        #expect(all.numbers == Array(0..<1000) && !all.result.isCut)
+        let some = try newest(sink, lines: 950)
+        #expect(some.numbers == Array(50..<1000) && some.result.isCut)
+        let small = try newest(sink, lines: 1000, bytes: 1)
+        #expect(small.numbers == [999] && small.result.isCut)
+        let late = try newest(sink, lines: 1000, isLate: true)
+        #expect(late.result.stoppedAt == Timestamp.rfc3339(Self.start + Double(late.numbers[0])))
+    }
+
+    @Test func aSearchFromTheEndSkipsALineThatIsBeingWritten() throws {
+        let sink = try #require(try write(mixed()).last)
+        let file = try FileHandle(forWritingTo: URL(filePath: sink))
+        try file.seekToEnd()
+        try file.write(contentsOf: Data(#"{"id":"m1/run-0.9","stage":"completed","time":"2"#.utf8))
+        #expect(try newest(sink, lines: 2).numbers == [7, 8])
+    }
+
     @Test func eachConditionFindsItsRecords() throws {
         let files = try write(mixed())
         #expect(files.count == 1)

@@ -34,6 +34,30 @@ import Testing
         }
     }
 
+    @Test func aDryRunGetsTheResultsOfSideEffectsAndKeepsNone() throws {
+        let fixture = try PluginFixture()
+        try fixture.package(
+            "p", manifest: "hooks = [\"admit_validate\"]\ncapabilities = [\"store\", \"state\"]",
+            lua: """
+                return { admit_validate = function()
+                  local seen = { store.incr("n"), state.incr("n"), tostring(limit.take("n", 1)), tostring(state.get("s")) }
+                  state.set("s", "set")
+                  log.info("evaluated")
+                  return false, table.concat(seen, " ")
+                end }
+                """)
+        let set = try fixture.load("[[plugin]]\nname = \"p\"")
+        let (real, dry) = (HookChain(set), HookChain(set, isDryRun: true))
+        let reasons = [dry, dry, real, dry].map { chain in
+            chain.beginRequest()
+            _ = chain.validate(put("/a"), alice)
+            return chain.records.last?.detail?.text
+        }
+        #expect(reasons == ["1 1 true nil", "1 1 true nil", "1 1 true nil", "2 2 false set"])
+        #expect([fixture.logged("evaluated").count, fixture.logged("request rejected").count] == [1, 1])
+        #expect(set.plugins[0].shared.hookStatistics.reduce(0) { $0 + $1.denies } == 1)
+    }
+
     /// `return nil, "text"` is how Lua's own functions fail; `return allowed[id.user]` returns nil for a user who
     /// is not listed.
     @Test func onlyNothingAndTrueAgree() throws {
@@ -355,8 +379,11 @@ import Testing
         let fixture = try PluginFixture()
         let authz = try fixture.loop(hook: "authz", body: "")
         let unseen = RPCKind.allCases.filter { authz.set.selects($0).isEmpty }.map { "\($0.name)" }
-        #expect(unseen.filter { !$0.hasPrefix("plugin_") } == ["authenticate", "timer", "import", "summary"])
-        #expect(unseen.count == 13)
+        #expect(
+            unseen.filter { !$0.hasPrefix("plugin_") } == [
+                "authenticate", "timer", "import", "dry_run", "audit_search", "summary",
+            ])
+        #expect(unseen.count == 15)
         let admit = try fixture.loop(hook: "admit_validate", body: "")
         #expect(RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [.put, .deleteRange, .txn, .leaseRevoke])
         #expect(

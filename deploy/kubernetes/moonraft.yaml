@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: moonraft
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: moonraft
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 data:
   moonraft.toml: |
     [clients]
@@ -60,7 +60,7 @@ metadata:
   labels:
     app.kubernetes.io/name: moonraft
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: peers
 spec:
   clusterIP: None
@@ -83,7 +83,7 @@ metadata:
   labels:
     app.kubernetes.io/name: moonraft
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   type: ClusterIP
   selector:
@@ -101,7 +101,7 @@ metadata:
   labels:
     app.kubernetes.io/name: moonraft
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   annotations:
     checksum/pod: "951dddc3d22e917d244586603f77a91e2cbc6dbbb9ddd067514ede4f49f04d88"
 spec:
@@ -160,7 +160,7 @@ spec:
               app.kubernetes.io/component: member
       containers:
         - name: moonraft
-          image: "moonraft:0.4.0"
+          image: "moonraft:0.5.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:

@@ -221,6 +221,10 @@ package final class SharedPlugins: Sendable {
                 let loaded = try owner.engine.load(shared: shared)
                 try owner.engine.tryOut(shared)
                 let directory = owner.node.options.dataDirectory + "/plugin-tests"
+                // These passed their tests before they became active. After an upgrade, a test that expects the old wording
+                // of an error must block neither a rollback nor a set that keeps its package.
+                let proven = ([cluster.active] + cluster.history).flatMap { cluster.sets[$0]?.packages ?? [] }
+                tested.formUnion(proven.map(\.digest))
                 for package in shared.allPackages where !tested.contains(package.digest) {
                     let failures = try PluginTestRunner.run(package, in: directory).failures
                     if let first = failures.first {

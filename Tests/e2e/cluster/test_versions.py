@@ -1,127 +1,154 @@
-"""Members of the previous version and of this one in one cluster, as during an upgrade.
+"""A cluster of the previous release takes this one, one member at a time, as UPGRADING.md says.
 
-Method: a cluster of the previous version takes the new one member by member, while clients write to all members.
-MOONRAFT_PREVIOUS_BIN names the previous server; without it there is nothing to test.
+Method: the production profile runs on a real build of the previous release, with its own plugins and moonctl. A client
+writes all the time. MOONRAFT_PREVIOUS names that build; `make test-upgrade` makes it.
 """
 
+import itertools
 import json
 import os
 import re
+import threading
+from pathlib import Path
 
 import grpc
 import pytest
 
-from accounts import password, switch_on
-from cluster import Cluster
-from clusters import accepts, settled
-from harness import SERVER_BINARY, eventually, moonctl_binary, refused, run
+from accounts import BOTH, add_user
+from gateway import ask
+from harness import SERVER_BINARY, eventually, refused, run
+from production import Production, Release
+from shop import ctl, write_plugin
 
-PREVIOUS = os.environ.get("MOONRAFT_PREVIOUS_BIN", "")
+PREVIOUS = Path(os.environ.get("MOONRAFT_PREVIOUS", "none"))
 
-needs_previous = pytest.mark.skipif(
-    not os.access(PREVIOUS, os.X_OK), reason="set MOONRAFT_PREVIOUS_BIN to the server of the previous version")
-pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
-
-
-def hashes(cluster, revision):
-    return {m.client.call("Maintenance.HashKV", revision=revision).hash for m in cluster.serving()}
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
 
 
-def write_everywhere(cluster, stage):
-    """Every member takes writes, transactions and leases, and all of them show the result."""
-    for member in cluster.serving():
-        eventually(lambda: accepts(member), 20)
-        client = member.client
-        lease = client.grant(600).ID
-        key = ("%s/%s" % (stage, member.name)).encode()
-        client.put(key, b"value", lease=lease)
-        client.delete(b"none")
-    written = {m: m.client.prefix(stage.encode()).kvs for m in cluster.serving()}
-    assert {len(kvs) for kvs in written.values()} == {len(cluster.serving())}
-    revision = max(m.client.revision() for m in cluster.serving())
-    assert len(hashes(cluster, revision)) == 1
+@pytest.fixture
+def production(tmp_path):
+    if not (PREVIOUS / "bin/moonraft").exists():
+        pytest.skip("needs a build of the previous release; run `make test-upgrade`")
+    release = Release(PREVIOUS / "bin/moonraft", PREVIOUS / "bin/moonctl", PREVIOUS / "plugins")
+    assert run([release.server, "--version"]).stdout != run([SERVER_BINARY, "--version"]).stdout
+    with Production(tmp_path, release=release) as made:
+        with made.start().members[0].client() as root:
+            add_user(root, "ann", (BOTH, b"/shop/", b"/shop0"))
+        yield made
 
 
-def replace(member, binary):
-    member.terminate()
-    member.binary = binary
-    member.spawn()
+class Writer(threading.Thread):
+    """Puts new keys through each member in turn, and remembers the revisions that it was told."""
 
+    def __init__(self, members):
+        super().__init__(daemon=True)
+        self.members, self.acknowledged, self.is_stopping = members, {}, False
 
-@needs_previous
-def test_an_upgrade_member_by_member(tmp_path):
-    with Cluster(tmp_path, 3, binary=PREVIOUS) as cluster:
-        cluster.start()
-        write_everywhere(cluster, "old")
-        with cluster.list()[2].client.watch() as watch:
-            watch.open(b"after", b"aftes")
-            for member in cluster.list()[:2]:
-                replace(member, SERVER_BINARY)
-                cluster.wait_leader()
-                write_everywhere(cluster, "after-" + member.name)
-            # The member that still runs the previous version has seen everything that the others wrote.
-            assert {event.kv.key for event in watch.events(6)} == {
-                b"after-%s/%s" % (upgraded, at) for upgraded in (b"m1", b"m2") for at in (b"m1", b"m2", b"m3")}
-        # What the previous version cannot apply has to wait for the last member.
-        with refused("FAILED_PRECONDITION"):
-            cluster.list()[0].client.call("Auth.RoleAdd", name="reader")
-        replace(cluster.list()[2], SERVER_BINARY)
-        cluster.wait_leader()
-        write_everywhere(cluster, "new")
-
-        def role_is_added():
+    def run(self):
+        numbers = itertools.count()
+        for member in itertools.takewhile(lambda _: not self.is_stopping, itertools.cycle(self.members)):
             try:
-                settled(cluster.list()[0].client.call, "Auth.RoleAdd", name="reader")
-                return True
+                with member.client("ann") as client:
+                    for key in (b"/shop/load/%d" % number for number in itertools.islice(numbers, 20)):
+                        self.acknowledged[key] = client.put(key, key * 10).header.revision
             except grpc.RpcError:
-                return False
-        eventually(role_is_added, 20)
+                continue
+
+    def wait_for_more(self):
+        count = len(self.acknowledged)
+        eventually(lambda: len(self.acknowledged) > count + 100, 30)
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.is_stopping = True
+        self.join()
 
 
-@needs_previous
-def test_a_member_can_go_back_during_the_upgrade(tmp_path):
-    with Cluster(tmp_path, 3, binary=PREVIOUS) as cluster:
-        cluster.start()
-        write_everywhere(cluster, "old")
-        first = cluster.list()[0]
-        for stage, binary in (("mixed", SERVER_BINARY), ("back", PREVIOUS)):
-            replace(first, binary)
-            cluster.wait_leader()
-            write_everywhere(cluster, stage)
+def restart(member, binary, flags=()):
+    assert member.terminate(30) == 0, member.tail()
+    member.binary, member.flags = binary, list(flags)
+    member.spawn()
+    member.wait_ready()
 
 
-@needs_previous
-def test_a_set_gets_its_author_once_all_members_can_store_it(tmp_path):
-    package = tmp_path / "mine"
-    run([moonctl_binary(), "plugin", "new", package])
-    with Cluster(tmp_path, 3, binary=PREVIOUS) as cluster:
-        first, second, last = cluster.start().list()
-        if "newest 31" not in run([PREVIOUS, "version"]).stdout:
-            pytest.skip("the previous version must have shared plugins, but no authors")
+def have_checksums(production, value):
+    return all("\nmoonraft_database_checksums %d\n" % value in ask(member, "/metrics", method="GET")[1]
+               for member in production.members)
 
-        def plugin(*arguments, via=first, check=True):
-            login = "--user=root:" + password("root")
-            return run([moonctl_binary(), "--endpoints=" + via.address, login, "plugin", *arguments], check=check,
-                       timeout=60)
 
-        def authors(member):
-            return [one.get("author") for one in json.loads(plugin("list", "-w", "json", via=member).stdout)["sets"]]
+def check(production, writer):
+    """Every member has every acknowledged write and the same history, and enforces users and plugins."""
+    revision, hashes = max(writer.acknowledged.values()), set()
+    for member in production.members:
+        with member.client() as root, member.client("ann") as ann:
+            stored = {pair.key: pair.mod_revision for pair in root.prefix(b"/shop/load/", keys_only=True).kvs}
+            assert writer.acknowledged.items() <= stored.items()
+            hashes.add(root.call("Maintenance.HashKV", revision=revision).hash)
+            with refused("PERMISSION_DENIED"):
+                ann.put(b"/elsewhere")
+            with refused("INVALID_ARGUMENT"):
+                root.put(b"/policy/json/a", b"{")
+    assert len(hashes) == 1
 
-        def upgrade(member):
-            replace(member, SERVER_BINARY)
-            eventually(lambda: all(plugin("list", via=m, check=False).returncode == 0 for m in cluster.list()), 60)
 
-        switch_on(first.client)
-        plugin("push", package)
-        upgrade(first)
-        upgrade(second)
-        plugin("push", package)
-        plugin("activate")
-        assert "upgrade all members" in plugin("push", package, "-m", "why", check=False).stderr
-        assert authors(first) == authors(last) == [None, None]
-        upgrade(last)
-        eventually(lambda: plugin("push", package, "-m", "why", check=False).returncode == 0, 20)
-        assert authors(last) == [None, None, "root"]
+def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(production):
+    first, second, last = production.members
+    with last.client() as root, Writer(production.members) as writer:
+        lease = root.grant(600).ID
+        root.put(b"/shop/leased", lease=lease)
+        ctl(second, "put", "/shop/price", "20", user="ann")
+        with root.watch() as watch:
+            watch.open(b"/shop/mixed")
+            for member in (first, second):
+                writer.wait_for_more()
+                restart(member, SERVER_BINARY)
+                ctl(member, "put", "/shop/mixed", member.name)
+            assert [event.kv.value for event in watch.events(2)] == [b"m1", b"m2"]
+
+        assert "Would be rejected" in ctl(first, "put", "/policy/json/a", "{", "--dry-run", check=False).stdout
+        assert "records of m3 may be missing: runs version" in ctl(first, "audit", check=False).stderr
+        package = write_plugin(production.directory)
+        assert "upgrade all members" in ctl(first, "plugin", "push", package, "-m", "why", check=False).stderr
+
+        restart(last, SERVER_BINARY)
+        eventually(lambda: have_checksums(production, 1), 60)
+        writer.wait_for_more()
+    check(production, writer)
+
+    eventually(lambda: ctl(last, "plugin", "push", package, "-m", "why", check=False).returncode == 0, 20)
+    # A test of the previous release's key-validation expects an error in its old wording.
+    for command in ("activate", "rollback"):
+        ctl(last, "plugin", command)
+    ctl(last, "plugin", "activate", "2")
+    with last.client() as root:
+        root.put(b"/shop/items/a")
+        assert root.get(b"/index/shop/items/a").value == b"listed"
+        assert list(root.time_to_live(lease, keys=True).keys) == [b"/shop/leased"]
+    # The previous release has written this audit record.
+    assert json.loads(ctl(last, "history", "/shop/price", "-w", "json").stdout)["versions"][0]["user"] == "ann"
+    for member in production.members:
+        run([SERVER_BINARY, "audit", "verify", member.data / "sinks/audit/audit.jsonl"])
+
+
+def test_the_cluster_goes_back_without_downtime(production):
+    """The steps are those of "Rollback" in UPGRADING.md."""
+    with Writer(production.members) as writer:
+        for flags, checksums in (([], 1), (["--storage.checksums=false"], 0)):
+            for member in production.members:
+                writer.wait_for_more()
+                restart(member, SERVER_BINARY, flags)
+            eventually(lambda: have_checksums(production, checksums), 60)
+        for member in production.members:
+            assert member.terminate(30) == 0
+            (member.data / "member/term").unlink()
+            member.binary, member.flags = production.release.server, []
+            member.spawn()
+            member.wait_ready()
+            writer.wait_for_more()
+    check(production, writer)
 
 
 def test_version_names_the_formats():

@@ -2,13 +2,14 @@
 
 import json
 import re
+import shlex
 import signal
 import time
 from datetime import datetime
 
 import pytest
 
-from accounts import add_user
+from accounts import add_user, password
 from gateway import ask, b64, call
 from harness import compare, eventually, moonctl_binary, put_op
 from shop import ctl, kubernetes_object, shop
@@ -119,6 +120,15 @@ def test_if_revision_never_overwrites_another_change(member, root):
         assert stale.returncode == 1 and "was not last changed at revision %d" % first in stale.stderr
     assert "cannot have --dry-run" in ctl(member, "txn", stdin="\nput /shop/once 3 --dry-run\n\n\n", check=False).stderr
     assert root.range(b"/shop/once").kvs[0].value == b"2"
+
+
+def test_the_password_is_asked_on_the_terminal_if_the_value_comes_from_a_pipe(member, root):
+    command = shlex.join([str(moonctl_binary()), *map(str, member.ctl_flags[:-1]), "ann", "put", "/shop/piped"])
+    with Terminal(["setsid", "--ctty", "--wait", "bash", "-c", "printf value | " + command]) as terminal:
+        terminal.wait_for("Password")
+        terminal.type(password("ann") + "\n")
+        terminal.wait_for("OK")
+    assert root.range(b"/shop/piped").kvs[0].value == b"value"
 
 
 # -- History

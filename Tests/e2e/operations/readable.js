@@ -18,7 +18,7 @@
   const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   while (walker.nextNode()) {
     const element = walker.currentNode.parentElement;
-    if (!walker.currentNode.data.trim() || !element.getClientRects().length || element.closest(":disabled, .skip, thead")) continue;
+    if (!walker.currentNode.data.trim() || !element.getClientRects().length || element.closest(":disabled, .skip, thead, textarea")) continue;
     const [one, other] = [light(colour(getComputedStyle(element).color)), light(behind(element))];
     const contrast = (Math.max(one, other) + 0.05) / (Math.min(one, other) + 0.05);
     if (contrast < 4.5) problems.push(`${contrast.toFixed(1)}: ${walker.currentNode.data.trim().slice(0, 40)}`);

@@ -186,7 +186,7 @@ def test_a_hidden_page_asks_for_nothing(server, console):
         label = '{grpc_method="%s",grpc_service="moonraftpb.Console",grpc_type="server_stream"} '
         return sum(int(text.split("grpc_server_started_total" + label % name)[1].split()[0]) for name in ("Figures", "Activity")) \
             - sum(int(line.split()[1]) for line in text.splitlines()
-                  if line.startswith("grpc_server_handled_total") and "moonraftpb.Console" in line)
+                  if line.startswith("grpc_server_handled_total") and 'Console",grpc_type="server_stream"' in line)
 
     eventually(lambda: streams() == 2)
     console.run("Object.defineProperty(document, 'hidden', {value: true, configurable: true});"
@@ -373,7 +373,7 @@ def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
         show(page, "operations")
         form = "section[aria-labelledby=operation-replace-a-member]"
         page.wait("document.querySelector('[name=old]').selectedOptions[0]?.text.startsWith('%s')" % lost.name)
-        page.type("[name=name]", "new")
+        page.type(form + " [name=name]", "new")
         page.type("[name=url]", "http://127.0.0.1:1")
         page.wait_text("moonctl member replace %x new --peer-urls=http://127.0.0.1:1 --yes" % lost_id, form)
         # Somebody else does the step while the question is open. Confirming it must not begin the next step.

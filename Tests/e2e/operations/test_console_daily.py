@@ -50,6 +50,10 @@ def page(browser, member):
     """The form for signing in."""
     with blank_page(browser):
         browser.open(member.url + "/console/")
+        browser.wait("!document.getElementById('login').hidden")
+        # The plugin `auth` denies the page's first question, which is whether it needs a user.
+        assert all("/v3/auth/status" in each for each in browser.complaints)
+        browser.complaints.clear()
         yield browser
         browser.run("sessionStorage.clear()")
 
@@ -378,7 +382,7 @@ def views(console, root):
         yield view
     edit(console, key, '{"number": 3}')
     console.wait_text("index adds", ".preview")
-    console.wait("document.querySelector('#history ins')")
+    text(console, "#history ins")
     yield "keys"
 
 

@@ -60,7 +60,7 @@ def test_a_full_database_has_a_way_out(tmp_path):
         start_and_fill(cluster)
         before = [file_size(m) for m in cluster.list()]
 
-        print(paste(cluster, tmp_path, commands("The database is full")))
+        assert re.search(r"5 +500 kB +\d+ MB +\S+ +job/", paste(cluster, tmp_path, commands("The database is full")))
         for member in cluster.list():
             member.client.put(b"again", b"x" * 100_000)
         paste(cluster, tmp_path, commands("The file is larger than its content"))

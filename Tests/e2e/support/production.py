@@ -7,6 +7,7 @@ cluster. Clients show a certificate that names no user, and log in as root.
 
 import ssl
 from pathlib import Path
+from typing import NamedTuple
 
 import grpc
 
@@ -48,6 +49,12 @@ config = {{ url = "{changes}" }}
 """
 
 
+class Release(NamedTuple):
+    server: Path
+    moonctl: Path
+    plugins: Path
+
+
 class ProductionMember(Server):
     """One member of the profile. Its clients have TLS and the token of root."""
 
@@ -59,12 +66,13 @@ class ProductionMember(Server):
         self.url, self.peer_url = "https://" + self.address, "https://127.0.0.1:%d" % self.peer_port
         self.tls = production.tls
         self.certificate = production.authority.server(name)
+        self.binary = production.release.server
         self._token = None
 
     def command(self):
         (certificate, key), authority = self.certificate, self.production.authority.path("ca.crt")
         return [
-            SERVER_BINARY, "--name", self.name, "--data-dir", str(self.data),
+            str(self.binary), "--name", self.name, "--data-dir", str(self.data),
             "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
             "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
             "--initial-cluster", ",".join("%s=%s" % (m.name, m.peer_url) for m in self.production.members),
@@ -116,7 +124,8 @@ class ProductionMember(Server):
 class Production:
     """The three members, their certificate authority, and the receiver of their change feed."""
 
-    def __init__(self, directory, flags=()):
+    def __init__(self, directory, flags=(), release=None):
+        self.release = release or Release(SERVER_BINARY, moonctl_binary(), ROOT / "plugins")
         self.directory = Path(directory)
         self.authority = Authority(self.directory / "authority")
         self.identity = self.authority.issue("workstation")
@@ -149,7 +158,7 @@ class Production:
             switch_on(client)
         bindings = self.directory / "plugins.toml"
         bindings.write_text(BINDINGS.format(changes=self.changes.url))
-        packages = sorted(manifest.parent for manifest in (ROOT / "plugins").glob("*/plugin.toml"))
+        packages = sorted(manifest.parent for manifest in self.release.plugins.glob("*/plugin.toml"))
         self.ctl("plugin", "push", *packages, "--bindings", bindings, "--replace")
         self.ctl("plugin", "activate")
         return self
@@ -157,7 +166,7 @@ class Production:
     def ctl(self, *arguments, **options):
         """Runs moonctl as root on the first member that runs."""
         member = next(member for member in self.members if member.alive())
-        return run([moonctl_binary(), *member.ctl_flags, "--command-timeout", "30s", *arguments], timeout=60, **options)
+        return run([self.release.moonctl, *member.ctl_flags, "--command-timeout", "30s", *arguments], timeout=60, **options)
 
     def follower(self):
         return next(member for member in self.members if member.alive() and not member.is_leader())

@@ -17,6 +17,14 @@ enum Terminal {
         return SettingText.trimmed(line)
     }
 
+    /// Reads from the terminal from now on, if the process has one.
+    static func attachInput() {
+        let descriptor = open("/dev/tty", O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { return }
+        dup2(descriptor, STDIN_FILENO)
+        close(descriptor)
+    }
+
     /// Asks for a new password twice.
     static func askNewPassword(of user: String) throws(CommandError) -> String {
         let password = askPassword("Password of \(user): ")

@@ -21,6 +21,8 @@ struct PutCommand: ClientCommand {
               moonctl put config/color blue --dry-run
               # Only if nobody has changed the key since revision 120
               moonctl put config/color blue --if-revision=120
+              # Restore the value of revision 98
+              moonctl put config/color --from-revision=98
               # A value that begins with a dash
               moonctl put -- offset -3
             """)
@@ -34,14 +36,23 @@ struct PutCommand: ClientCommand {
     @Flag(help: "Update the key using its current lease.") var ignoreLease = false
     @Flag(help: "Update the key using its current value.") var ignoreValue = false
     @Flag(help: "Return the previous key-value pair before modification.") var prevKv = false
+    @Option(
+        help: ArgumentHelp("Put the value that the key had at this revision.", valueName: "revision"),
+        transform: GoNumber.integer)
+    var fromRevision: Int64?
     @OptionGroup var write: WriteOptions
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
         var input = StandardInput()
-        var request = try request { input.rest() }
+        var request = try request {
+            // A prompt for the password cannot use the input that the value has taken.
+            defer { Terminal.attachInput() }
+            return input.rest()
+        }
         let session = try Session(
             self, printing: write.dryRun ? Moonraftpb_DryRunResponse.self : Etcdserverpb_PutResponse.self)
+        if let fromRevision { request.value = try await value(at: fromRevision, session) }
         if let ttl {
             request.lease = try await session.perform { try await $0.leases.grant(ttl: .seconds(ttl)) }.rawValue
         }
@@ -54,6 +65,14 @@ struct PutCommand: ClientCommand {
             }
             throw error
         }
+    }
+
+    private func value(at revision: Int64, _ session: Session) async throws(CommandError) -> Data {
+        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), revision) }
+        guard let old = (try await session.call(.range, range) as Etcdserverpb_RangeResponse).kvs.first else {
+            throw CommandError(.error, "the key \(GoText.quote(key.bytes)) did not exist at revision \(revision)")
+        }
+        return old.value
     }
 
     private static func seconds(_ text: String) throws -> Int64 {
@@ -74,7 +93,10 @@ struct PutCommand: ClientCommand {
         request.ignoreValue = ignoreValue
         request.ignoreLease = ignoreLease
         request.prevKv = prevKv
-        if ignoreValue {
+        if let fromRevision {
+            if fromRevision <= 0 { throw .badArguments("--from-revision must be positive") }
+            if value != nil || ignoreValue { throw .badArguments("--from-revision takes the place of the value") }
+        } else if ignoreValue {
             if value != nil { throw .badArguments("put command needs only 1 argument when 'ignore-value' is set") }
         } else if let value {
             request.value = Data(value.bytes)

@@ -76,8 +76,10 @@ struct TxnCommand: ClientCommand {
         if let flag = (command as? any ClientCommand)?.global.values.keys.min() {
             throw CommandError(.invalidInput, "invalid txn request: --\(flag) is a global flag")
         }
-        if ((command as? PutCommand)?.write ?? (command as? DelCommand)?.write)?.isUsed == true {
-            throw CommandError(.invalidInput, "invalid txn request: it cannot have --dry-run or --if-revision")
+        let put = command as? PutCommand
+        if (put?.write ?? (command as? DelCommand)?.write)?.isUsed == true || put?.fromRevision != nil {
+            throw CommandError(
+                .invalidInput, "invalid txn request: it cannot have --dry-run, --if-revision or --from-revision")
         }
         var operation = Etcdserverpb_RequestOp()
         switch command {

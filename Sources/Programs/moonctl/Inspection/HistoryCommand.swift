@@ -10,13 +10,11 @@ struct HistoryCommand: ClientCommand {
         commandName: "history", abstract: "Lists the versions of a key with their times and authors, newest first.",
         discussion: """
             A time with ~ is the latest possible one; an exact time and an author need an audit record and an \
-            administrator.
+            administrator. `get --rev` prints a version, and `put --from-revision` restores it.
 
             EXAMPLES:
               # Who has changed this key?
               moonctl history config/color
-              # What it was at revision 120
-              moonctl get config/color --rev=120
             """)
 
     @Argument(help: "The key.") var key: RawArgument

@@ -120,10 +120,7 @@ export class History {
 
   restoreCommand(version) {
     const { bytes, pair } = this.key;
-    const put = `put${conditionalWrite(bytes, new Uint8Array(), pair).flags}`;
-    if (!version.value_size) return moonctl(put, [bytes, ""]);
-    // `get` ends the value with a line break.
-    return `${moonctl(`get --rev=${this.readRevision(version)} --print-value-only`, [bytes])} | head -c -1 | ${moonctl(put, [bytes])}`;
+    return moonctl(`put --from-revision=${this.readRevision(version)}${conditionalWrite(bytes, new Uint8Array(), pair).flags}`, [bytes]);
   }
 
   async restore(version) {

@@ -3,7 +3,7 @@
 import { call, Stream } from "./gateway.js";
 import { after, compare, fromBase64, isOpen, parse, prefixEnd, prefixRange, show, startsWith, toBase64 } from "./bytes.js";
 import { moonctl } from "./command.js";
-import { byID, element, setText } from "./dom.js";
+import { byID, commandBox, element, setText } from "./dom.js";
 import { clock, count, plural } from "./format.js";
 import { closeKey, forgetEditors, keyAddress as address, openKey, openNewKey } from "./key.js";
 import { confirm } from "./operation.js";
@@ -25,6 +25,10 @@ let isFlat = false;
 let pageStart;
 let nextStart;
 let turn = 0;
+
+const commands = { list: commandBox(), watch: commandBox() };
+byID("key-list").parentElement.append(commands.list);
+byID("changes").before(commands.watch);
 
 /** Shows what the address of the page names: `#keys/in/PREFIX`, `#keys/new/PREFIX` or `#keys/key/KEY`, all in Base64. */
 export function openKeys() {
@@ -63,6 +67,8 @@ function browse(newPrefix) {
   prefix = newPrefix;
   byID("prefix-form").elements.prefix.value = show(prefix);
   setText(byID("keys-result"), "");
+  commands.list.set(moonctl("get --prefix --keys-only", [prefix]));
+  commands.watch.set(moonctl("watch --prefix", [prefix]));
   showPath();
   load();
 }

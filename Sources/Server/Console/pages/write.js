@@ -76,5 +76,7 @@ function showWrite(write, sent) {
   const line = [head, " put ", element("code", {}, show(key)), write.ttl && ` for ${seconds(write.ttl)}`];
   // The editor shows the client's own value anyway.
   if (write.changed && sent && compare(sent.key, key) === 0) return [line, showDiff(readable(sent.value), readable(value))];
+  // A script can copy a secret value. Only the editor is open after a click on it.
+  if (!sent) return line;
   return [line, viewer.isSecret(key) ? " with a secret value" : [" = ", element("code", {}, summary(value, 300))]];
 }
