@@ -34,6 +34,17 @@ import Testing
     }
 }
 
+@Test func aDryRunOfWritesThatOnlyTogetherExceedTheQuotaIsRejectedAndRaisesNoAlarm() throws {
+    try withNode(options: { $0.quotaBytes = 1 << 20 }) { served in
+        let txn = Encoded.txn(putting: (0..<12).map { "k\($0)" }, String(repeating: "v", count: 100_000))
+        let request = try Moonraftpb_DryRunRequest.with { $0.request.requestTxn = try .init(serializedBytes: txn) }
+        let response = try Moonraftpb_DryRunResponse(serializedBytes: try served.response(.dryRun, request.encoded))
+        #expect(response.message == RPCStatus.noSpace.message)
+        #expect(served.write("small") == .ok)
+        #expect(try served.onLoop { $0.context.heldBytes } == 0)
+    }
+}
+
 @Test func aRequestOfAGeneratedTypeMayBeAsLongAsAnyOther() throws {
     try withNode { served in
         func check(nameBytes: Int) -> RPCStatus {

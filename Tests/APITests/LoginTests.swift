@@ -130,7 +130,8 @@ import Testing
         }
         let keyed: Set<MoonraftAPI.Method> = [
             .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call,
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call, .dryRun, .history,
+            .usage,
         ]
         #expect(Set(MoonraftAPI.Method.allCases.filter(\.usesKeys)) == keyed)
     }

@@ -4,6 +4,7 @@ import Foundation
 import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
@@ -14,16 +15,16 @@ import Testing
     /// Has too many operations for any user.
     private let wide = Encoded.txn(putting: (0..<1100).map { "k\($0)" })
 
-    private func cost(_ message: [UInt8], isTxn: Bool = true) -> DecodingCost {
-        message.withUnsafeBytes { DecodingCost($0, isTxn: isTxn) }
+    private func cost(_ message: [UInt8], of method: MoonraftAPI.Method = .txn) -> DecodingCost {
+        message.withUnsafeBytes { DecodingCost($0, of: method) }
     }
 
     @Test func theCostOfAMessageCountsItsBytesAndAllNestedFields() {
         // Each put is a field of the transaction, of the operation, and has two fields itself.
         #expect(cost(Encoded.txn(putting: (0..<1024).map { "k\($0)" })) == .low)
         #expect(cost(Encoded.txn(putting: (0..<1025).map { "k\($0)" })) == .manyFields)
-        #expect(cost(wide, isTxn: false) == .low)
-        #expect(cost(Encoded.put("k", String(repeating: "v", count: DecodingCost.maxLowBytes)), isTxn: false) == .long)
+        #expect(cost(wide, of: .put) == .low)
+        #expect(cost(Encoded.put("k", String(repeating: "v", count: DecodingCost.maxLowBytes)), of: .put) == .long)
         let json = [4096, 4097].map { count in
             Array(String(repeating: "{}", count: count).utf8).withUnsafeBytes { DecodingCost(json: $0) }
         }
@@ -37,6 +38,11 @@ import Testing
             outer.data(2, operation.bytes)
             return outer.bytes
         }
+    }
+
+    @Test func aDryRunCostsAsMuchAsItsTransaction() throws {
+        let dryRun = try Moonraftpb_DryRunRequest.with { $0.request.requestTxn = try .init(serializedBytes: wide) }
+        #expect(cost(dryRun.encoded, of: .dryRun) == .manyFields)
     }
 
     @Test func deepOperationsCostMoreBecauseTheirPathsAreLong() {

@@ -5,7 +5,7 @@ import Testing
 @Suite struct UsageTreeTests {
     /// One line for each node: its name, its bytes, and how many children it omits.
     private func lines(_ sizes: [String: Int], prefix: String = "", depth: Int = 3, limit: Int = 9) -> [String] {
-        var tree = UsageTree(prefix: bytes(prefix), separator: UInt8(ascii: "/"), depth: depth, limit: limit)
+        var tree = UsageTree(prefix: bytes(prefix), separator: nil, depth: depth, limit: limit)
         for (key, size) in sizes.sorted(by: { $0.key < $1.key }) {
             bytes(key).withUnsafeBytes { tree.add($0, Usage(keys: 1, liveBytes: size)) }
         }
@@ -22,6 +22,10 @@ import Testing
             lines(["/a": 1, "/a/": 2, "/a/b/c": 4, "/a0": 8, "b": 16]) == [
                 "- 31", " b 16", " /a0 8", " /a/ 6", "  /a/b/ 4", "   /a/b/c 4", "  /a/ 2", " /a 1",
             ])
+    }
+
+    @Test func aColonEndsALevelUnlessTheKeyBeginsWithASlash() {
+        #expect(lines(["s:1": 2, "s:2/a": 2, "/h:80": 3], depth: 1) == ["- 7", " s: 4", " /h:80 3"])
     }
 
     @Test func thePrefixesAtTheLastLevelHaveTheirSumsAndNoChildren() {

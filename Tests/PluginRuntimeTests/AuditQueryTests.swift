@@ -94,6 +94,21 @@ import Testing
         #expect(late.result.stoppedAt == Timestamp.rfc3339(Self.start + Double(late.numbers[0])))
     }
 
+    @Test(arguments: [0, 1, 700, 2999])
+    func aSearchForOldRecordsDoesNotReadAllNewerOnes(count: Int) throws {
+        let made = (0..<3000).map { Made(request: put("/\($0)" + String(repeating: "k", count: 3000))) }
+        let sink = try #require(try write(made, fileBytes: 64 << 20).last)
+        var (query, blocks) = (AuditQuery(), 0)
+        query.until = Timestamp.rfc3339(Self.start + Double(count))
+        let found = try AuditSearch(query).newest(in: sink, maximumLines: 1, maximumBytes: .max) {
+            blocks += 1
+            return false
+        }
+        let ids = try found.lines.map { try JSONValue.parse($0)["id"]?.string }
+        #expect(ids == (count == 0 ? [] : ["m1/run-0.\(count - 1)"]))
+        #expect(blocks <= 4)
+    }
+
     @Test func aSearchFromTheEndSkipsALineThatIsBeingWritten() throws {
         let sink = try #require(try write(mixed()).last)
         let file = try FileHandle(forWritingTo: URL(filePath: sink))

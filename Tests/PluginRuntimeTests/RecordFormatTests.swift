@@ -104,6 +104,13 @@ import Testing
             ])
     }
 
+    @Test func aDryRunGetsTheLevelOfItsWriteAndOfNoOther() throws {
+        let counts = try ["put", "delete_range"].map { rpc in
+            try ops("rules = { { level = 'none', rpcs = { '\(rpc)' } } }", [.of(put("/a").asDryRun)]).count
+        }
+        #expect(counts == [0, 1])
+    }
+
     @Test func eachLevelAddsItsPart() throws {
         var request = put("/a")
         request.ops = request.ops.map { op in

@@ -70,7 +70,7 @@ package struct UsageTree {
         var children: Ranking
     }
 
-    private let separator: UInt8
+    private let separator: UInt8?
     private let depth: Int
     private let limit: Int
     /// The open prefixes, from the root down.
@@ -80,9 +80,10 @@ package struct UsageTree {
     private var hottest = Ranking(limit: hottestCount, above: 1) { $0.changes }
 
     /// - Parameters:
+    ///   - separator: nil means a slash, and also a colon in keys that do not begin with a slash.
     ///   - depth: the levels below `prefix`, from 1.
     ///   - limit: the children of each node, from 1.
-    package init(prefix: [UInt8], separator: UInt8, depth: Int, limit: Int) {
+    package init(prefix: [UInt8], separator: UInt8?, depth: Int, limit: Int) {
         precondition(depth > 0 && limit > 0, "a usage tree of depth \(depth) with \(limit) children")
         (self.separator, self.depth, self.limit, path) = (separator, depth, limit, prefix)
         open(length: prefix.count)
@@ -95,8 +96,12 @@ package struct UsageTree {
         while path.count > common { close() }
         let key = UnsafeRawBufferPointer(rebasing: whole.prefix(max(Self.maximumNameBytes, path.count)))
         let node = { UsageNode(name: Array(key), isKey: true, usage: usage) }
+        let first = separator ?? UInt8(ascii: "/")
+        let second = separator == nil && key.first != first ? UInt8(ascii: ":") : first
         // A separator at the start of a key ends no level.
-        while levels.count <= depth, let end = key.dropFirst(max(path.count, 1)).firstIndex(of: separator) {
+        while levels.count <= depth,
+            let end = key.dropFirst(max(path.count, 1)).firstIndex(where: { $0 == first || $0 == second })
+        {
             path.append(contentsOf: key[path.count...end])
             open(length: path.count)
         }

@@ -25,12 +25,9 @@ extension StateMachine {
         let fits = fitsQuota(cost: cost)
 
         store.begin(reader: reader)
-        var path: [Bool] = []
-        evaluate(request, &path)
+        let path: [Bool]
         do throws(ApplyError) {
-            if hasReadDamage { throw .dataLoss }
-            var check = PathCheck(path: path[...])
-            try checkTaken(request, &check)
+            path = try checkedPath(request)
         } catch {
             _ = store.commit(reason: .transaction)
             throw error
@@ -47,6 +44,16 @@ extension StateMachine {
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
             body: fits ? writer.bytes : [], events: events)
+    }
+
+    /// The first two passes: finds the branches that will run, and checks their operations.
+    func checkedPath(_ request: TxnRequestView) throws(ApplyError) -> [Bool] {
+        var path: [Bool] = []
+        evaluate(request, &path)
+        if hasReadDamage { throw .dataLoss }
+        var check = PathCheck(path: path[...])
+        try checkTaken(request, &check)
+        return path
     }
 
     // MARK: First pass
@@ -98,7 +105,7 @@ extension StateMachine {
         for operation in request.taken(&check.path) {
             switch operation {
             case .range(let range): try checkRevision(range.revision)
-            case .put(let put): try checkPut(put, check)
+            case .put(let put): try checkPut(put, deletedFrom: check.deletedFrom)
             case .deleteRange(let delete):
                 if KeyRange.isOpenEnd(delete.rangeEnd) {
                     let key = KeySlice(delete.key)
@@ -110,13 +117,13 @@ extension StateMachine {
         }
     }
 
-    private func checkPut(_ request: PutRequestView, _ check: PathCheck) throws(ApplyError) {
+    func checkPut(_ request: PutRequestView, deletedFrom: KeySlice? = nil) throws(ApplyError) {
         if request.lease != 0 && !hasLease(request.lease) { throw .leaseNotFound }
         guard request.ignoreValue || request.ignoreLease else { return }
         guard let previous = store.metadata(inTransaction: request.key) else { throw .keyNotFound }
         if request.ignoreValue, keyValue(of: previous) == nil { throw .dataLoss }
         // A key that this transaction has deleted has nothing left to keep.
-        if let first = check.deletedFrom, first <= KeySlice(request.key) { throw .keyNotFound }
+        if let deletedFrom, deletedFrom <= KeySlice(request.key) { throw .keyNotFound }
     }
 
     private func checkRevision(_ revision: Int64) throws(ApplyError) {

@@ -50,6 +50,9 @@ package nonisolated struct Moonraftpb_ConsoleViewerResponse: Sendable {
   /// The prefixes of `plugins.secret-prefixes` that overlap these ranges.
   package var secretPrefixes: [Data] = []
 
+  /// The same as `readable`, for writes.
+  package var writable: [Moonraftpb_ConsoleRange] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -364,7 +367,7 @@ nonisolated extension Moonraftpb_ConsoleViewerRequest: SwiftProtobuf.Message, Sw
 
 nonisolated extension Moonraftpb_ConsoleViewerResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsoleViewerResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}administrator\0\u{1}readable\0\u{3}secret_prefixes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}administrator\0\u{1}readable\0\u{3}secret_prefixes\0\u{1}writable\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -375,6 +378,7 @@ nonisolated extension Moonraftpb_ConsoleViewerResponse: SwiftProtobuf.Message, S
       case 1: try { try decoder.decodeSingularBoolField(value: &self.administrator) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.readable) }()
       case 3: try { try decoder.decodeRepeatedBytesField(value: &self.secretPrefixes) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.writable) }()
       default: break
       }
     }
@@ -390,6 +394,9 @@ nonisolated extension Moonraftpb_ConsoleViewerResponse: SwiftProtobuf.Message, S
     if !self.secretPrefixes.isEmpty {
       try visitor.visitRepeatedBytesField(value: self.secretPrefixes, fieldNumber: 3)
     }
+    if !self.writable.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.writable, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -397,6 +404,7 @@ nonisolated extension Moonraftpb_ConsoleViewerResponse: SwiftProtobuf.Message, S
     if lhs.administrator != rhs.administrator {return false}
     if lhs.readable != rhs.readable {return false}
     if lhs.secretPrefixes != rhs.secretPrefixes {return false}
+    if lhs.writable != rhs.writable {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -102,7 +102,7 @@ package nonisolated struct Moonraftpb_DryRunWrite: Sendable {
 
   package var value: Data = Data()
 
-  /// How many keys a delete would remove.
+  /// How many keys the range of a delete has now, even if an earlier delete of the request would remove some.
   package var deleted: Int64 = 0
 
   /// The lifetime that a plugin would set, in seconds.
@@ -234,7 +234,7 @@ package nonisolated struct Moonraftpb_UsageRequest: Sendable {
   /// Empty for all keys.
   package var prefix: Data = Data()
 
-  /// The byte that ends a level of the tree; empty means "/".
+  /// The byte that ends a level of the tree; empty means "/", and also ":" in keys that do not begin with "/".
   package var separator: Data = Data()
 
   /// The levels below the prefix; 0 means 3.

@@ -69,6 +69,11 @@ def test_a_dry_run_is_rejected_with_the_message_of_the_real_write(member, root, 
     assert re.match("Would be rejected: (.+)", dry.stdout)[1] in real.stderr
 
 
+def test_a_dry_run_of_a_transaction_checks_its_reads_too(member):
+    txn = {"success": [{"request_put": {"key": b64("/shop/a")}}, {"request_range": {"key": b64("/shop/b"), "revision": 1 << 40}}]}
+    assert "future revision" in call(member, "/v3/inspection/dryrun", {"request": {"request_txn": txn}})["message"]
+
+
 def test_a_dry_run_hides_what_scripts_write_to_keys_that_the_caller_may_not_read(member):
     put = ["put", "/shop/items/a", "1", "--dry-run"]
     assert ctl(member, *put, user="ann").stdout.splitlines()[2] \
@@ -174,6 +179,15 @@ def test_usage_has_the_exact_bytes_until_a_compaction_frees_the_history(member, 
     assert usage() == ([("/u/hot/", 1, 18, 0)], [])
 
 
+def test_the_oldest_version_can_be_restored_although_it_is_older_than_the_compaction(member, root):
+    gone, kept = (root.put(b"/kept", value).header.revision for value in (b"gone", b"kept"))
+    root.compact(root.put(b"/later").header.revision, physical=True)
+    root.put(b"/kept", b"new")
+    assert "compacted" in ctl(member, "put", "/kept", "--from-revision=%d" % gone, check=False).stderr
+    ctl(member, "put", "/kept", "--from-revision=%d" % kept)
+    assert root.get(b"/kept").value == b"kept"
+
+
 def test_usage_needs_the_permission_to_read_the_whole_prefix(member):
     assert "/shop/" in ctl(member, "usage", "/shop/", user="ann").stdout
     assert "permission denied" in ctl(member, "usage", user="ann", check=False).stderr
@@ -188,6 +202,8 @@ def test_kubernetes_objects_have_names_on_a_terminal_and_their_bytes_in_a_pipe(m
     usage = ctl(member, "usage", "--depth=4").stdout
     assert "(Pod default/web)" in usage and "(Widget a)" in usage
     assert "/shop/secret/object\n" in ctl(member, "usage", "/shop/secret/").stdout
+    root.put(b"/shop/listed/object", pod)
+    assert "/shop/listed/object\n" in ctl(member, "usage", "/shop/listed/").stdout
     get = ["get", "/registry/pods/default/web", "--print-value-only"]
     with Terminal([moonctl_binary(), *member.ctl_flags, *get]) as terminal:
         terminal.wait_for("Pod default/web")
@@ -214,7 +230,8 @@ def test_the_audit_of_all_members_is_searched_by_user_key_id_and_time(production
 def test_only_administrators_and_no_other_sites_search_the_audit(member):
     assert "permission denied" in ctl(member, "audit", user="ann", check=False).stderr
     completed(member, 1, "--rpc=audit_search", "--refused", "--by=ann")
-    for path in ("inspection/audit", "inspection/plugins", "plugins/list", "plugins/activate", "plugins/piece"):
+    for path in ("inspection/audit", "inspection/plugins", "inspection/history", "inspection/dryrun",
+                 "plugins/list", "plugins/activate", "plugins/piece"):
         assert ask(member, "/v3/" + path, {}, headers={"Origin": "https://elsewhere.example"})[0] == 403
     assert sorted(call(member, "/v3/inspection/plugins")["plugins"]) == ["m1", "m2", "m3"]
 

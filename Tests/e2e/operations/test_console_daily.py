@@ -55,7 +55,7 @@ def page(browser, member):
         assert all("/v3/auth/status" in each for each in browser.complaints)
         browser.complaints.clear()
         yield browser
-        browser.run("sessionStorage.clear()")
+        browser.run("sessionStorage.clear(), localStorage.clear()")
 
 
 @pytest.fixture
@@ -93,12 +93,13 @@ def value(client, key):
     return [pair.value for pair in client.range(key).kvs]
 
 
-def paste(production, command):
-    """Runs a command of the console in a shell that has only the certificates and the password."""
+def paste(production, command, has_flags=False):
+    """Runs a command of the console in a shell that has only the password, and the certificates unless the command has."""
     certificate, key = production.identity
     environment = {**os.environ, "PATH": "%s:%s" % (Path(moonctl_binary()).parent, os.environ["PATH"]),
-                   "MOONCTL_CACERT": production.authority.path("ca.crt"), "MOONCTL_CERT": certificate, "MOONCTL_KEY": key,
                    "MOONCTL_PASSWORD": password("root")}
+    if not has_flags:
+        environment.update(MOONCTL_CACERT=production.authority.path("ca.crt"), MOONCTL_CERT=certificate, MOONCTL_KEY=key)
     done = subprocess.run(["bash"], input=command, env=environment, capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, command[:300] + done.stderr
     return done.stdout
@@ -168,6 +169,35 @@ def test_a_save_never_overwrites_somebody_elses_change(console, root):
     eventually(lambda: value(root, b"/shop/shared") == [b"mine"], 20)
 
 
+def test_a_conflict_shows_a_change_at_the_end_of_a_long_value(console, root):
+    long = b"a line of text\n" * 22_000
+    root.put(b"/shop/tail", long + b"limit=1")
+    edit(console, b"/shop/tail")
+    root.put(b"/shop/tail", long + b"limit=999")
+    console.wait_text("+ limit=999", ".conflict")
+
+
+def test_the_colours_follow_each_change_of_the_text(console):
+    edit(console, b"/shop/painted")
+    for source in ("a: 1\nb: 2\n\nc: 3", "a: 1\n\nc: 3", "a: 1\n\n\n\nc: 3\n", "", '{"a":\n1}'):
+        console.run("(e => { e.value = %s; e.dispatchEvent(new Event('input', {bubbles: true})) })"
+                    "(document.querySelector('textarea'))" % json.dumps(source))
+        assert console.run("[...document.querySelectorAll('.code pre > div')].map(e => e.textContent)") == source.split("\n")
+
+
+def test_the_tls_flags_that_the_user_has_entered_complete_each_command(production, console, member):
+    visit(console, "in", b"/shop/")
+    console.type("#tls-flags", " ".join(map(str, member.ctl_flags[2:8])))
+    console.press("Enter")
+    console.wait_text("--cacert", "#keys .command")
+    paste(production, text(console, "#keys .command code"), has_flags=True)
+
+
+def test_the_header_is_live_again_after_a_second_sign_in(console, member):
+    console.click("#sign")
+    enter(console, "ann").wait_text(member.name, "#where")
+
+
 def test_the_text_survives_another_view_and_the_end_of_the_session_but_not_a_sign_out(page, root):
     enter(page, "ann")
     edit(page, b"/shop/draft", "long work")
@@ -226,6 +256,18 @@ def test_a_secret_is_not_on_the_page_before_a_click(console, root):
     console.wait_text("- swordfish", "#history")
 
 
+def test_a_secret_that_could_not_be_read_is_not_taken_for_an_empty_value_and_is_read_again(console, root):
+    root.put(b"/shop/secret/b", b"swordfish")
+    visit(console, "key", b"/shop/secret/b")
+    text(console, "#history li")
+    console.run("window.real = fetch, window.fetch = () => Promise.reject(), 1")
+    console.click("#reveal")
+    console.wait_text("does not respond", "#key-body")
+    assert "The value is secret." in text(console, "#key-body")
+    console.run("window.fetch = real, 1")
+    console.wait_text("swordfish", "#key-body")
+
+
 # -- Users with a part of the keys
 
 
@@ -255,7 +297,33 @@ def test_a_user_with_scattered_permissions_sees_them_all(page, root):
     assert page.run("[...document.querySelectorAll('#key-list li')].map(e => e.textContent)") == ["a/2 keys", "b/2 keys", "c"]
 
 
+def test_a_user_who_may_only_read_is_offered_no_change(page, root):
+    add_user(root, "reader", (READ, b"/shop/", b"/shop0"))
+    for each in (b"1", b"2"):
+        root.put(b"/shop/fixed", each)
+    visit(enter(page, "reader"), "key", b"/shop/fixed")
+    text(page, "#history li:nth-child(2)")
+    page.wait_text(" key", "#key-count")
+    offered = page.run("[...document.querySelectorAll('#keys button')].filter(e => e.checkVisibility()).map(e => e.textContent)")
+    assert set(offered) == {"Show", "Copy", "Watch these keys"}
+
+
 # -- History, usage and audit
+
+
+def test_the_name_of_a_deleted_key_opens_its_history_and_a_restore_asks_before_a_surprise(console, root):
+    lease = root.grant(600).ID
+    root.put(b"/shop/items/leased", b"held", lease=lease)
+    root.revoke(lease)
+    show(console, "keys")
+    console.type("#prefix-form [name=prefix]", "/shop/items/leased")
+    console.press("Enter")
+    console.click(".restore")
+    console.wait_text("index adds", "#confirm")
+    console.wait_text("will not expire", "#confirm")
+    assert value(root, b"/shop/items/leased") == []
+    console.click("#confirm-yes")
+    eventually(lambda: value(root, b"/shop/items/leased") == [b"held"], 20)
 
 
 def test_history_shows_who_changed_a_key_on_another_member_and_one_click_undoes_it(production, console, root):

@@ -15,6 +15,7 @@ capabilities = ["kv.read", "store"]
 writes = ["/index/"]
 [match]
 prefixes = ["/shop/"]
+rpcs = ["put", "delete_range", "txn", "range"]
 """
 
 #: Below /shop/items/ it adds a write. It counts the requests for /shop/counted, in the store and in a variable.
@@ -34,6 +35,7 @@ return {
         calls = calls + 1
         req:warn("call " .. calls .. ", sum " .. sum)
       end
+      if op.kind == "range" and op:within("/shop/listed/") and not op.keys_only then return false, "only keys" end
       if op.kind == "put" and op.value == "%s" then return false, "not that word" end
     end
   end,

@@ -16,8 +16,10 @@ package struct UserPermissions: Sendable, Equatable {
         writable = KeySpans(permissions.filter { $0.allows(.write) })
     }
 
-    /// The keys that the user may read, as disjoint ranges in ascending order and in the form of requests.
-    package var readableRanges: [(key: [UInt8], rangeEnd: [UInt8])] { isRoot ? [([0], [0])] : readable.ranges }
+    /// The keys that the user may read or write, as disjoint ranges in ascending order and in the form of requests.
+    package func ranges(_ access: Access) -> [(key: [UInt8], rangeEnd: [UInt8])] {
+        isRoot ? [([0], [0])] : (access == .read ? readable : writable).ranges
+    }
 
     /// Whether the user's ranges together cover the whole range. `rangeEnd` has the form of a request.
     package func allows(

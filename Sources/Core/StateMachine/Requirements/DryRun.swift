@@ -24,9 +24,10 @@ extension StateMachine {
             store.endBatch()
         }
         var result = DryRunResult()
+        let cost = QuotaCost.entry(entry)
         entry.withUnsafeBytes { entry in
             do throws(ApplyError) {
-                try dryRun(try Command.parse(entry), into: &result)
+                try dryRun(try Command.parse(entry), cost: cost, into: &result)
             } catch {
                 result.error = error
             }
@@ -34,7 +35,7 @@ extension StateMachine {
         return hasReadDamage ? DryRunResult(error: .dataLoss) : result
     }
 
-    private func dryRun(_ command: Command.Parts, into result: inout DryRunResult) throws(ApplyError) {
+    private func dryRun(_ command: Command.Parts, cost: Int64, into result: inout DryRunResult) throws(ApplyError) {
         let requester = try admit(command)
         let additions = command.additions.isEmpty ? Additions() : try Additions(command.additions)
         let plan = try WritePlan(self, command.kind, command.body, additions)
@@ -45,14 +46,16 @@ extension StateMachine {
         result.unmet = unmet
         if forbids { throw .requirementNotMet }
 
+        let txn = command.kind == .txn ? try? TxnRequestView(command.body) : nil
+        let put = command.kind == .put ? plan.puts.first : nil
+        if let txn { try checkLeases(txn, requester) }
+        if let put { try checkLease(of: put, requester) }
+        try rejectGrowth(cost: cost)
+        guard fitsQuota(cost: cost) else { throw .noSpace }
+
         store.begin(reader: reader)
         defer { store.commit(reason: .client) }
-        for put in plan.puts {
-            try checkLease(of: put, requester)
-            try rejectGrowth(cost: QuotaCost.put(put))
-            guard fitsQuota(cost: QuotaCost.put(put)) else { throw .noSpace }
-            if put.lease != 0 && !hasLease(put.lease) { throw .leaseNotFound }
-            if put.ignoreValue || put.ignoreLease, store.metadata(inTransaction: put.key) == nil { throw .keyNotFound }
-        }
+        if let txn { _ = try checkedPath(txn) }
+        if let put { try checkPut(put) }
     }
 }

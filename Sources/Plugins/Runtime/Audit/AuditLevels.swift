@@ -20,7 +20,7 @@ package struct AuditLevels: Sendable {
 
         fileprivate func matches(_ record: AuditRecord) -> Bool {
             // A rule that keeps the values of writes out of the files must do the same for their dry runs.
-            let kinds = record.request.rpc == .dryRun ? RPCSet.writes.union(RPCSet(.dryRun)) : record.request.kinds
+            let kinds = record.request.kinds.union(record.request.triedKinds)
             guard !rpcs.isDisjoint(with: kinds), isDenied != record.isAllowed else { return false }
             let identity = record.identity
             guard users != nil || roles != nil else { return true }

@@ -66,7 +66,8 @@ package final class PluginRates: Sendable {
             }
             let part = limit / max(1, members ?? Int64(state.members))
             let isWithin = count.taken < max(1, part, limit - elsewhere)
-            if isWithin && counts { count.taken += 1 }
+            guard counts else { return isWithin }
+            if isWithin { count.taken += 1 }
             state.counts[key] = count
             return isWithin
         }

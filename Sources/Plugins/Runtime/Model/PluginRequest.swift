@@ -122,6 +122,8 @@ package struct PluginRequest: Sendable, Equatable {
     package var lease: Int64 = 0
     /// How many keys are on the leases that the request uses. Nil if it uses none, or one that does not exist.
     package private(set) var leaseKeys: Int?
+    /// dry_run: the ``kinds`` of the write that it tries.
+    private(set) var triedKinds: RPCSet = []
     /// More keys are shown as one range.
     package static let maximumLeaseKeys = 1_000
     /// Compact: the revision.
@@ -186,7 +188,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// The request for the audit record of its dry run, in which no operation runs.
     package var asDryRun: PluginRequest {
         var request = self
-        request.rpc = .dryRun
+        (request.rpc, request.triedKinds) = (.dryRun, kinds)
         for i in ops.indices { request.ops[i].isSkipped = true }
         return request
     }

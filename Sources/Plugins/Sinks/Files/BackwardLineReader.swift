@@ -5,6 +5,7 @@ import Glibc
 package struct BackwardLineReader {
     private let sink: String
     private let isWanted: (String) -> Bool
+    private let isTooNew: ([UInt8]) -> Bool
     /// The files that have not been opened, oldest first.
     private var unread: [String]
     private var seen: Set<LineReader.Identity> = []
@@ -15,7 +16,9 @@ package struct BackwardLineReader {
     /// - Parameters:
     ///   - sink: the path of the current file.
     ///   - isWanted: whether a rotated file is needed.
-    package init(sink: String, isWanted: @escaping (String) -> Bool) {
+    ///   - isTooNew: whether a block and all later ones are not needed. Most of those are not read.
+    package init(sink: String, isWanted: @escaping (String) -> Bool, isTooNew: @escaping ([UInt8]) -> Bool) {
+        self.isTooNew = isTooNew
         self.sink = sink
         self.isWanted = isWanted
         (unread, path) = ([sink], sink)
@@ -34,8 +37,20 @@ package struct BackwardLineReader {
             if file == sink { unread = RotatedFiles.all(of: sink).dropLast().filter(isWanted) }
         }
         guard let (reader, end) = current else { return nil }
-        let (lines, start) = try reader.lines(before: end)
+        var (lines, start) = try reader.lines(before: end)
+        if end == nil, isTooNew(lines) { start = try endOfNeededLines(in: reader, before: start) }
         current = start == 0 ? nil : (reader, start)
         return lines
+    }
+
+    /// A binary search. The result is the end of a block that is too new, which is a margin for lines that are slightly
+    /// out of order.
+    private func endOfNeededLines(in reader: LineReader, before end: Int) throws(FileReading.Failure) -> Int {
+        var (low, high) = (0, end)
+        while high - low > LineReader.usualBytes {
+            let middle = low + (high - low) / 2
+            if isTooNew(try reader.lines(before: middle).lines) { high = middle } else { low = middle }
+        }
+        return high
     }
 }

@@ -4,7 +4,7 @@ import Glibc
 ///
 /// The file is not mapped into memory, because access to a truncated part would crash the process.
 package final class LineReader {
-    private static let usualBytes = 1 << 20
+    static let usualBytes = 1 << 20
     /// Room for the longest line of a sink with its chain fields.
     static let maximumLine = 5 << 20
 

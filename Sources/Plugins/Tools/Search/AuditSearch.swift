@@ -59,21 +59,21 @@ package struct AuditSearch {
     package func newest(in path: String, maximumLines: Int, maximumBytes: Int, isLate: () -> Bool)
         throws(SearchError) -> Newest
     {
-        var reader = BackwardLineReader(sink: path, isWanted: mayFit)
+        var reader = BackwardLineReader(sink: path, isWanted: mayFit) { block in
+            guard let until = query.until, let first = firstTime(in: block) else { return false }
+            return first > until
+        }
         var (found, bytes) = (Newest(), 0)
         do throws(FileReading.Failure) {
             while !found.isCut, found.stoppedAt == nil, let block = try reader.previous() {
                 var matches = NewestLines(maximumLines - found.lines.count)
-                let oldest = block.withUnsafeBytes { lines in
-                    forEachMatch(lines) { matches.add($0) }
-                    return matcher.time(in: lines).map { String(decoding: $0, as: UTF8.self) }
-                }
+                block.withUnsafeBytes { forEachMatch($0) { matches.add($0) } }
                 for line in matches.finish().reversed() where bytes < maximumBytes {
                     found.lines.append(line)
                     bytes += line.count
                 }
                 found.isCut = matches.isCut || bytes >= maximumBytes
-                guard let oldest else { continue }
+                guard let oldest = firstTime(in: block) else { continue }
                 if let since = query.since, oldest < since { break }
                 if !found.isCut, isLate() { found.stoppedAt = oldest }
             }
@@ -82,6 +82,10 @@ package struct AuditSearch {
         }
         found.lines.reverse()
         return found
+    }
+
+    private func firstTime(in block: [UInt8]) -> String? {
+        block.withUnsafeBytes { matcher.time(in: $0).map { String(decoding: $0, as: UTF8.self) } }
     }
 
     private func forEachMatch(_ lines: UnsafeRawBufferPointer, _ take: (UnsafeRawBufferPointer) -> Void) {

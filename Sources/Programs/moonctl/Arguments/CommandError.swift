@@ -31,6 +31,7 @@ struct CommandError: Error, Sendable {
     init(_ error: CallError, of method: Method) {
         self.init(
             .error, error.clientText, hint: error.kind == .interrupted && method.effect == .write ? Self.inDoubt : nil)
+        if error.origin == .tls { hint = "The flags for TLS are --cacert, --cert and --key." }
     }
 
     /// Takes an error of the library.

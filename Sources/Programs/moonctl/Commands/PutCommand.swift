@@ -68,7 +68,13 @@ struct PutCommand: ClientCommand {
     }
 
     private func value(at revision: Int64, _ session: Session) async throws(CommandError) -> Data {
-        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), revision) }
+        // A compaction keeps the version that was current at its revision, however old that version is.
+        let kept = Moonraftpb_HistoryRequest.with {
+            ($0.key, $0.before, $0.limit) = (Data(key.bytes), revision &+ 1, 1)
+        }
+        let history: Moonraftpb_HistoryResponse? = try? await session.call(.history, kept)
+        let readable = max(revision, history?.versions.isEmpty == false ? history?.compactRevision ?? 0 : 0)
+        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), readable) }
         guard let old = (try await session.call(.range, range) as Etcdserverpb_RangeResponse).kvs.first else {
             throw CommandError(.error, "the key \(GoText.quote(key.bytes)) did not exist at revision \(revision)")
         }

@@ -31,6 +31,7 @@ struct HistoryCommand: ClientCommand {
         try session.print(response)
         session.warn(about: response.problems)
         if response.versions.isEmpty { session.warn("There is no version of this key since the last compaction") }
+        if !response.versions.isEmpty, !response.hasAuthors_p { session.warn("Only administrators see authors") }
         if response.more, let last = response.versions.last {
             session.warn("There are older versions: add --before=\(last.revision)")
         }

@@ -14,21 +14,22 @@ struct UsageCommand: ClientCommand {
               moonctl usage
               # The 30 largest parts of one prefix
               moonctl usage /registry/events/ --depth=1 --limit=30
-              # Keys such as user:42:name
-              moonctl usage --separator=:
+              # Keys such as user.42.name
+              moonctl usage --separator=.
             """)
 
     @Argument(help: "Only keys with this prefix.") var prefix: RawArgument?
     @Option(help: "Levels below the prefix.") var depth: UInt32 = 2
     @Option(help: "The largest parts of each prefix.") var limit: UInt32 = 10
-    @Option(help: "The character that ends a level.") var separator = "/"
+    @Option(help: "The character that ends a level. (default: / and, in keys without a leading slash, :)")
+    var separator: String?
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
         guard depth > 0, limit > 0 else { throw .badArguments("--depth and --limit must be positive") }
         let session = try Session(self, printing: Moonraftpb_UsageResponse.self)
         let request = Moonraftpb_UsageRequest.with {
-            ($0.prefix, $0.separator) = (Data(prefix?.bytes ?? []), Data(separator.utf8))
+            ($0.prefix, $0.separator) = (Data(prefix?.bytes ?? []), Data((separator ?? "").utf8))
             ($0.depth, $0.limit) = (depth, limit)
         }
         try session.print(try await session.call(.usage, request) as Moonraftpb_UsageResponse)

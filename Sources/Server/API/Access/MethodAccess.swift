@@ -23,7 +23,8 @@ extension Method {
     var usesKeys: Bool {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call:
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call, .dryRun, .history,
+            .usage:
             true
         default: false
         }

@@ -10,6 +10,7 @@ extension Admission {
         case .decodingCost: cost == .low ? .allow : path.checkDecodingCost(call, cost, isCurrent: isCurrent)
         case .plugins: checkPlugins()
         case .call: checkCall(message)
+        case .current: isCurrent ? .allow : .wait(for: .readIndex)
         case .user: checkUser(message)
         case .administrator: checkAdministrator(message)
         case .identity: beginEvaluation(message)
@@ -116,7 +117,7 @@ extension Admission {
         if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
         do {
             let decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
-            evaluation = HookEvaluation(gate, method, decoded, caller, call: Method(call))
+            evaluation = HookEvaluation(gate, method, decoded, caller, calledMethod: Method(call))
             if script != nil { evaluation?.begin(nil, hasReadIndex: isCurrent, attempts) }
             return .allow
         } catch {

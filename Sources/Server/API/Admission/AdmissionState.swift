@@ -9,6 +9,8 @@ enum AdmissionCheck {
     case plugins
     /// This member serves the call in its current role, and the metadata is valid.
     case call
+    /// This member has applied everything that was acknowledged before the request arrived.
+    case current
     /// Finds the user and checks its roles.
     case user
     /// The caller may use an administrative method.

@@ -10,9 +10,9 @@ final class HookEvaluation {
     /// Captured at the start, because a reload replaces the gate's chain.
     private let chain: HookChain
     private let method: Method
-    let identity: PluginIdentity
+    private let identity: PluginIdentity
     /// The method of the client's call, which may have made a request of another one.
-    private let call: Method?
+    private let calledMethod: Method?
     private(set) var request: PluginRequest
     private var leases: RequestLeases?
     /// Set while a hook waits.
@@ -35,13 +35,16 @@ final class HookEvaluation {
     /// The record that must be written before the request continues.
     private(set) var requiredRecord: AuditRecord?
 
-    init(_ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity, call: Method?) {
-        self.call = call
+    init(
+        _ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity,
+        calledMethod: Method?
+    ) {
+        self.calledMethod = calledMethod
         self.gate = gate
         self.method = method
         self.request = request
         self.identity = identity
-        chain = call == .dryRun ? gate.dryRunPlugins : gate.plugins
+        chain = calledMethod == .dryRun ? gate.dryRunPlugins : gate.plugins
     }
 
     /// Whether the plugins were replaced before the decision was recorded.
@@ -152,7 +155,9 @@ final class HookEvaluation {
         let now = Double(monotonicNanoseconds()) / 1e9
         draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
             // A dry run takes no room in a lease.
-            gate.leasePool.lease(for: $0, keys: call == .dryRun ? 0 : $1, now: now) { Int64.random(in: 1 ... .max) }
+            gate.leasePool.lease(for: $0, keys: calledMethod == .dryRun ? 0 : $1, now: now) {
+                Int64.random(in: 1 ... .max)
+            }
         }
         if let step = script?.timerStep {
             draft = draft ?? Additions()
@@ -212,11 +217,11 @@ final class HookEvaluation {
     func record(_ rejection: RPCStatus?) -> AuditTrail? {
         isRecorded = true
         let decided = PolicyGate.Decided(
-            request: call == .dryRun ? audited.asDryRun : audited, identity: identity,
+            request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
             records: suspension?.records ?? chain.records,
             rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
             additions: additions, startedAt: startedAt)
-        if call == .dryRun { dryRun = (decided.records, decided.requirements) }
+        if calledMethod == .dryRun { dryRun = (decided.records, decided.requirements) }
         let (required, trail) = gate.record(decided)
         requiredRecord = required
         return trail
@@ -228,7 +233,7 @@ final class HookEvaluation {
         var audited = request
         audited.detachLeaseKeys()
         if let own = script?.call.request { (audited.rpc, audited.ops) = (own.rpc, own.ops + audited.ops) }
-        if call == .importData { audited.rpc = .importData }
+        if calledMethod == .importData { audited.rpc = .importData }
         return audited
     }
 }

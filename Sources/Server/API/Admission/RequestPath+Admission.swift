@@ -26,7 +26,7 @@ extension RequestPath {
         return .unary { [self] call, message in
             let method = Self.method(of: call)
             let mayBeCostly = message.count > DecodingCost.alwaysLowBytes && requiresLogin
-            let cost = mayBeCostly ? DecodingCost(message, isTxn: method == .txn) : .low
+            let cost = mayBeCostly ? DecodingCost(message, of: method) : .low
             Admission(Request(call, self), method, method.pluginKind == nil ? .unaryWithoutHooks : .unary, cost: cost)
                 .run(message, then: completion)
         }

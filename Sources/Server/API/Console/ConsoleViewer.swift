@@ -1,6 +1,7 @@
 import FoundationEssentials
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftStateMachine
 import MoonraftWire
 
 /// `Console.Viewer`: what the caller may see. The console then makes no call that is sure to be denied.
@@ -8,14 +9,17 @@ enum ConsoleViewer {
     static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         guard request.context.options.http.hasConsole else { throw RPCStatus.consoleIsOff }
         request.admit(.consoleViewer, message) { request, _ in
-            let ranges = request.user?.permissions.readableRanges ?? [([0], [0])]
+            func ranges(_ access: Access) -> [Moonraftpb_ConsoleRange] {
+                (request.user?.permissions.ranges(access) ?? [([0], [0])]).map { range in
+                    .with { ($0.key, $0.rangeEnd) = (Data(range.key), Data(range.rangeEnd)) }
+                }
+            }
             var response = Moonraftpb_ConsoleViewerResponse()
             response.administrator = request.isFromAdministrator
-            response.readable = ranges.map { range in
-                .with { ($0.key, $0.rangeEnd) = (Data(range.key), Data(range.rangeEnd)) }
-            }
+            (response.readable, response.writable) = (ranges(.read), ranges(.write))
+            let readable = response.readable.map { (key: Array($0.key), end: Array($0.rangeEnd)) }
             response.secretPrefixes = (request.path.gate?.secrets.prefixes ?? [])
-                .filter { prefix in ranges.contains { KeyMatch.touches($0.key, $0.rangeEnd, prefix) } }.map { Data($0) }
+                .filter { prefix in readable.contains { KeyMatch.touches($0.key, $0.end, prefix) } }.map { Data($0) }
             request.respond(encodeMessage(response))
         }
     }

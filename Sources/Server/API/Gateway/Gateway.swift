@@ -57,7 +57,9 @@ final class Gateway {
         let (timeout, share) = (request.timeoutNanoseconds, request.share)
         // A browser presents its certificate for any web page that triggers a request, so the certificate does not
         // identify the caller. The console's own calls are the exception; they need it only while there are no users.
-        let peer = route.method.isForOwnPages && !path.access.isAuthEnabled ? request.peer : request.peer.anonymous
+        // A dry run must have the same caller as the write that follows it.
+        let usesCertificate = route.method.isForOwnPages && route.method != .dryRun && !path.access.isAuthEnabled
+        let peer = usesCertificate ? request.peer : request.peer.anonymous
         return GatewayCall(transport, route, path) { [routes] callTransport in
             ServerCall.begin(
                 route.method.id, routes, on: loop, transport: callTransport, metadata: metadata,

@@ -28,37 +28,30 @@ final class DryRunCall {
 
     static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (method, write) = try Self.write(in: message)
-        let sent = try write.withUnsafeBytes { write in
-            if let error = request.context.validationError(method, write) { throw error }
-            return try RequestOps.request(method, .txn, write).ops
+        // As for a real write, the size is checked before anything decodes the operations.
+        if method == .txn, RequestCheck.hasTooManyOperations(write, maxOps: request.context.options.maxTxnOps) {
+            throw ApplyError.tooManyOperations
         }
-        if sent.contains(where: { $0.kind == .put && $0.key.withUnsafeBytes(ScriptCall.isCall) }) {
-            throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no dry run")
-        }
-        request.whenReadable(serializable: false) {
+        if let error = request.context.validationError(method, write) { throw error }
+        request.admit(method, write, checks: [.current]) { request, write in
+            let sent = try RequestOps.request(method, .txn, write).ops
+            if sent.contains(where: { $0.kind == .put && $0.key.withUnsafeBytes(ScriptCall.isCall) }) {
+                throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no dry run")
+            }
             var request = request
             request.hasReadIndex = true
-            write.withUnsafeBytes(DryRunCall(request, method, sent).admit)
+            DryRunCall(request, method, sent).admit(write)
         }
     }
 
     /// The bytes of the write as the client has encoded them, so they are decoded like those of a real one.
-    private static func write(in message: UnsafeRawBufferPointer) throws -> (Method, [UInt8]) {
-        var found: (Method, [UInt8])?
+    private static func write(in message: UnsafeRawBufferPointer) throws -> (Method, UnsafeRawBufferPointer) {
+        var found: (Method, UnsafeRawBufferPointer)?
         var fields = ProtoReader(message)
         while let tag = try fields.next() {
-            guard tag.field == 1 else {
-                try fields.skip(tag)
-                continue
-            }
-            var operation = ProtoReader(try fields.slice(tag))
-            guard let tag = try operation.next(), let method = [2: Method.put, 3: .deleteRange, 4: .txn][tag.field]
-            else {
-                continue
-            }
-            found = (method, try operation.slice(tag).array)
+            if tag.field == 1 { found = try RequestOps.member(try fields.slice(tag)) } else { try fields.skip(tag) }
         }
-        guard let found else {
+        guard let found, found.0 != .range else {
             throw RPCStatus(.invalidArgument, "moonraft: a dry run needs a put, a delete or a transaction")
         }
         return found
@@ -80,16 +73,27 @@ final class DryRunCall {
             if let rejection { return finish(rejection) }
             let entry = entry(message)
             if Command.bodySize(of: entry) > context.options.maxRequestBytes { return finish(.requestTooLarge) }
-            let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
-                switch response {
-                case .dryRun(let result?): checked(result)
-                case .dryRun(nil): request.reject(RPCStatus(.unavailable, "moonraft: this member installs a snapshot"))
-                case .rejected(let error): request.reject(RPCStatus(error))
-                default: request.reject(.unexpected(response))
-                }
-            }
-            if !context.node.dryRun(entry, query) { request.reject(.tooManyRequests) }
+            let cost = QuotaCost.entry(entry)
+            if cost > 0, !context.quotaAllows(cost) { return finish(.noSpace) }
+            ask(about: entry)
         }
+    }
+
+    private func ask(about entry: [UInt8]) {
+        guard context.heldBytes + entry.count <= LoopContext.maximumHeldBytes else {
+            return request.reject(.tooManyRequests)
+        }
+        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+            context.heldBytes -= entry.count
+            switch response {
+            case .dryRun(let result?): checked(result)
+            case .dryRun(nil): request.reject(RPCStatus(.unavailable, "moonraft: this member installs a snapshot"))
+            case .rejected(let error): request.reject(RPCStatus(error))
+            default: request.reject(.unexpected(response))
+            }
+        }
+        guard context.node.dryRun(entry, query) else { return request.reject(.tooManyRequests) }
+        context.heldBytes += entry.count
     }
 
     private func entry(_ message: UnsafeRawBufferPointer) -> [UInt8] {
@@ -121,7 +125,7 @@ final class DryRunCall {
         write.plugin = op.author?.id ?? ""
         write.changed = op.author == nil && op != sent[position]
         write.ttl = op.ttl
-        write.hidden = !mayRead(op)
+        write.hidden = !request.mayReadValues(op.key, op.rangeEnd)
         if write.hidden && (write.changed || op.author != nil) { return write }
         (write.key, write.rangeEnd, write.value) = (Data(op.key), Data(op.rangeEnd), Data(op.value))
         guard write.isDelete, !write.hidden else { return write }
@@ -129,17 +133,6 @@ final class DryRunCall {
             op.rangeEnd.withUnsafeBytes { Int64(context.node.store.total(key: key, rangeEnd: $0).keys) }
         }
         return write
-    }
-
-    private func mayRead(_ op: PluginOp) -> Bool {
-        guard request.user?.mayRead(op.key, op.rangeEnd) ?? true else { return false }
-        guard let gate = request.path.gate, gate.selects(.range) else { return true }
-        let caller = request.user.map { .known(gate.identity(of: $0, request.call)) } ?? gate.identity(request.call)
-        guard let identity = try? gate.resolve(caller, hasReadIndex: true)?.get() else { return false }
-        let range = PluginRequest(rpc: .range, ops: [PluginOp(kind: .range, key: op.key, rangeEnd: op.rangeEnd)])
-        let chain = gate.dryRunPlugins
-        chain.beginRequest()
-        return chain.authorize(range, identity).isAllowed && chain.validate(range, identity).isAllowed
     }
 
     /// The call succeeds whatever the write would get. The audit record has the status of the write.
@@ -160,5 +153,20 @@ final class DryRunCall {
         request.trail?.record.decisions += later
         request.trail.take()?.completed(status)
         request.respond(encodeMessage(response))
+    }
+}
+
+extension Request {
+    /// Whether permissions and plugins would let the caller read these keys with their values. The plugins neither count
+    /// nor log the question.
+    func mayReadValues(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
+        guard user?.mayRead(key, rangeEnd) ?? true else { return false }
+        guard let gate = path.gate, gate.selects(.range) else { return true }
+        let caller = user.map { .known(gate.identity(of: $0, call)) } ?? gate.identity(call)
+        guard let identity = try? gate.resolve(caller, hasReadIndex: true)?.get() else { return false }
+        let range = PluginRequest(rpc: .range, ops: [PluginOp(kind: .range, key: key, rangeEnd: rangeEnd)])
+        let chain = gate.dryRunPlugins
+        chain.beginRequest()
+        return chain.authorize(range, identity).isAllowed && chain.validate(range, identity).isAllowed
     }
 }

@@ -28,8 +28,12 @@ extension Moonraftpb_HistoryResponse {
         .with { query in
             query.revisions = versions.map(\.revision)
             query.limit = UInt32(versions.count)
-            guard let earliest = versions.last?.earliest, earliest > 0 else { return }
-            query.since = Timestamp.rfc3339(Double(earliest - Self.clockToleranceMilliseconds) / 1000) ?? ""
+            func time(_ milliseconds: Int64?, _ margin: Int64) -> String {
+                guard let milliseconds, milliseconds > 0 else { return "" }
+                return Timestamp.rfc3339(Double(milliseconds + margin) / 1000) ?? ""
+            }
+            query.since = time(versions.last?.earliest, -Self.clockToleranceMilliseconds)
+            query.until = time(versions.first?.latest, Self.clockToleranceMilliseconds)
         }
     }
 

@@ -75,7 +75,7 @@ final class InspectionService {
             guard response.hasAuthors_p, !versions.isEmpty else { return respond(request, response, about: range) }
             ClusterReport.collect(.with { $0.audit = response.authorsQuery }, context, reporter) { [self] report in
                 response.addAuthors(report.requests(limit: .max).rows, of: range.key)
-                response.problems = report.problems
+                if response.versions.contains(where: \.requestID.isEmpty) { response.problems = report.problems }
                 respond(request, response, about: range)
             }
         }
@@ -103,12 +103,14 @@ final class InspectionService {
             guard measurements < Self.maximumMeasurements else { throw RPCStatus.tooManyRequests }
             measurements += 1
             let secrets = request.path.gate?.secrets
+            // The names of objects come from values.
+            let namesObjects = request.mayReadValues(Array(range.key), Array(range.rangeEnd))
             let root = Array(range.key) == key ? prefix : Array(range.key)
             rangeThread.read(context) { store, reader in
                 var tree = UsageTree(
-                    prefix: root, separator: wanted.separator.first ?? UInt8(ascii: "/"), depth: depth, limit: limit)
+                    prefix: root, separator: wanted.separator.first, depth: depth, limit: limit)
                 store.measure(key: Array(range.key), rangeEnd: Array(range.rangeEnd), into: &tree)
-                var objects = ObjectNames(store: store, reader: reader, secrets: secrets)
+                var objects = ObjectNames(store: store, reader: reader, secrets: secrets, isEnabled: namesObjects)
                 return objects.response(for: tree.finish())
             } then: { [self] result in
                 measurements -= 1

@@ -7,14 +7,16 @@ import MoonraftWire
 /// Builds the message of a usage tree, and names the Kubernetes objects among its keys. Runs on the range thread.
 struct ObjectNames {
     private static let maximumNameBytes = 512
+    private static let maximumValueBytes = 32 << 20
 
     private let store: MVCCStore
     private let reader: any RecordReader
     private let secrets: SecretPrefixes?
     /// The bytes of values that may still be read. Later keys stay without a name.
-    private var budget = 32 << 20
+    private var budget: Int
 
-    init(store: MVCCStore, reader: any RecordReader, secrets: SecretPrefixes?) {
+    init(store: MVCCStore, reader: any RecordReader, secrets: SecretPrefixes?, isEnabled: Bool) {
+        budget = isEnabled ? Self.maximumValueBytes : 0
         self.store = store
         self.reader = reader
         self.secrets = secrets

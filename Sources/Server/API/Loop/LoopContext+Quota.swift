@@ -25,7 +25,8 @@ extension LoopContext {
     /// result yet count too. Otherwise any number of them could claim the same free space.
     func hasSpace(cost: Int64) -> Bool { quotaAllows(cost &+ Int64(waitingWriteBytes)) }
 
-    private func quotaAllows(_ bytes: Int64) -> Bool {
+    /// The same without the writes that have no result yet.
+    func quotaAllows(_ bytes: Int64) -> Bool {
         guard let quota = options.quotaBytes else { return true }
         if status.hasNoSpaceAlarm { return false }
         let used =

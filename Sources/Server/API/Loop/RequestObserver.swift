@@ -31,7 +31,9 @@ final class RequestObserver {
     }
 
     private func report(_ call: ServerCall, _ nanoseconds: UInt64, _ about: SlowRequest) {
-        guard let method = Method(call), method.flow == .unary, !method.waitsForOthers, !method.hashesPassword else {
+        guard let method = Method(call), method.flow == .unary, !method.waitsForOthers, !method.searchesAudit,
+            !method.hashesPassword
+        else {
             return
         }
         slowRequests &+= 1

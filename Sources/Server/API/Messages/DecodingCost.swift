@@ -15,11 +15,13 @@ enum DecodingCost: Equatable {
     /// A field has at least two bytes, and a level four. So such a message cannot reach ``maxFields``.
     static let alwaysLowBytes = 256
 
-    init(_ message: UnsafeRawBufferPointer, isTxn: Bool) {
+    /// - Parameter method: nil for a message of a stream.
+    init(_ message: UnsafeRawBufferPointer, of method: Method?) {
         var left = Self.maxFields
         if message.count > Self.alwaysLowBytes {
             // A malformed message stops its decoder at the same place.
-            try? Self.countFields(message, isTxn ? .txn : .flat, depth: 0, &left)
+            let shape: Shape = method == .txn ? .txn : method == .dryRun ? .dryRun : .flat
+            try? Self.countFields(message, shape, depth: 0, &left)
         }
         self.init(bytes: message.count, hasManyFields: left < 0)
     }
@@ -40,7 +42,7 @@ enum DecodingCost: Equatable {
         self = hasManyFields ? .manyFields : bytes > Self.maxLowBytes ? .long : .low
     }
 
-    private enum Shape { case txn, operation, flat }
+    private enum Shape { case txn, dryRun, operation, flat }
 
     private static func countFields(
         _ message: UnsafeRawBufferPointer, _ shape: Shape, depth: Int, _ left: inout Int
@@ -52,7 +54,7 @@ enum DecodingCost: Equatable {
             switch (shape, tag.field) {
             // A group can hold any number of fields, and no client sends one.
             case _ where tag.wireType == 3: left = -1
-            case (.txn, 2...3): try countFields(try reader.slice(tag), .operation, depth: depth, &left)
+            case (.txn, 2...3), (.dryRun, 1): try countFields(try reader.slice(tag), .operation, depth: depth, &left)
             case (.operation, 4): try countFields(try reader.slice(tag), .txn, depth: depth + 1, &left)
             case (.txn, 1), (.operation, 1...3): try countFields(try reader.slice(tag), .flat, depth: depth, &left)
             default: try reader.skip(tag)

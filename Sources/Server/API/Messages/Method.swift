@@ -140,8 +140,11 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether a call waits for other clients or for searches of other members. Such calls are not reported as slow.
-    var waitsForOthers: Bool { self == .lock || self == .campaign || self == .auditSearch || self == .history }
+    /// Whether a call waits for other clients. Such calls are not reported as slow.
+    var waitsForOthers: Bool { self == .lock || self == .campaign }
+
+    /// Whether a call searches the audit files of all members. Such calls are not reported as slow either.
+    var searchesAudit: Bool { self == .auditSearch || self == .history }
 
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
@@ -153,7 +156,9 @@ enum Method: Int, CaseIterable {
 
     /// Whether JSON requests must be same-origin. Other sites could otherwise read the response through an operator's
     /// browser.
-    var isForOwnPages: Bool { service == Method.consoleViewer.service || isAdministrative }
+    var isForOwnPages: Bool {
+        service == Method.consoleViewer.service || isAdministrative || self == .history || self == .dryRun
+    }
 
     /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
     var isServedByLearner: Bool {

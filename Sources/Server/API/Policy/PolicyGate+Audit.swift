@@ -90,7 +90,7 @@ extension PolicyGate {
         let isNeeded = method == .pluginActivate && isAllowed
         guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
         // A record has room for few operations, so a rejected request must not cost the memory for all of them.
-        let isCostly = method == .txn && DecodingCost(message, isTxn: true) == .manyFields
+        let isCostly = method == .txn && DecodingCost(message, of: .txn) == .manyFields
         var request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
         if Method(call) == .dryRun { request = request.asDryRun }
         let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)

@@ -47,7 +47,7 @@ extension RequestOps {
     }
 
     /// The operation in a RequestOp. If it contains several, the last one counts.
-    private static func member(
+    static func member(
         _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> (Method, UnsafeRawBufferPointer)? {
         var found: (Method, UnsafeRawBufferPointer)?

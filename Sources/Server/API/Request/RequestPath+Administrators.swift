@@ -10,11 +10,11 @@ import MoonraftStateMachine
 extension RequestPath {
     /// Why a caller without a cluster user is not an administrator; nil if it is one.
     ///
-    /// - Parameter isDryRun: whether nothing is denied, so the plugins must neither count nor log their decision.
-    func administratorRejection(_ call: ServerCall, isDryRun: Bool = false) -> RPCStatus? {
+    /// - Parameter isOnlyAsking: whether nothing is denied, so the plugins must neither count nor log their decision.
+    func administratorRejection(_ call: ServerCall, isOnlyAsking: Bool = false) -> RPCStatus? {
         if access.isAuthEnabled { return RPCStatus(ApplyError.userNameEmpty) }
         if call.isRootByConnection { return nil }
-        if let gate, gate.checksCredentials { return gate.administratorRejection(call, isDryRun) }
+        if let gate, gate.checksCredentials { return gate.administratorRejection(call, isOnlyAsking) }
         if context.options.asksForClientCertificates { return .needsAdministrator("use a certificate for root") }
         return call.peer.isLocal ? nil : .needsAdministrator("without users, connect from the member's own machine")
     }
@@ -23,7 +23,7 @@ extension RequestPath {
 extension Request {
     /// Whether the response to a call that every user may make can include what only administrators see.
     var isFromAdministrator: Bool {
-        user?.permissions.isRoot ?? (path.administratorRejection(call, isDryRun: true) == nil)
+        user?.permissions.isRoot ?? (path.administratorRejection(call, isOnlyAsking: true) == nil)
     }
 
     /// The administrator who makes this request, for audit records.
@@ -35,7 +35,7 @@ extension Request {
 extension PolicyGate {
     /// An administrator has a name, and the `authz` hooks allow it to switch on authentication. Such a caller could make
     /// itself root anyway. Call this after a read index, because the hooks may read the store.
-    fileprivate func administratorRejection(_ call: ServerCall, _ isDryRun: Bool) -> RPCStatus? {
+    fileprivate func administratorRejection(_ call: ServerCall, _ isOnlyAsking: Bool) -> RPCStatus? {
         let caller: PluginIdentity
         switch resolve(identity(call), hasReadIndex: true) {
         case .success(let found): caller = found
@@ -43,7 +43,7 @@ extension PolicyGate {
         case nil: return .invalidToken
         }
         if caller.user.isEmpty { return .needsAdministrator("a plugin checks credentials, so log in") }
-        let chain = isDryRun ? dryRunPlugins : plugins
+        let chain = isOnlyAsking ? dryRunPlugins : plugins
         chain.beginRequest()
         return chain.authorize(PluginRequest(rpc: .authEnable), caller).isAllowed
             ? nil : .needsAdministrator("the plugins do not allow this user to administer the cluster")

@@ -16,7 +16,7 @@ final class ScreenedStream: CallHandler {
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         if call.isFromUnauthenticatedClient {
-            let cost = message.count > Self.maxUnscreenedBytes ? .manyFields : DecodingCost(message, isTxn: false)
+            let cost = message.count > Self.maxUnscreenedBytes ? .manyFields : DecodingCost(message, of: nil)
             guard screen(call, cost) else { return }
         }
         handler.received(message, call)

@@ -62,7 +62,7 @@ function showDecisions() {
     rows.map((decision) => [
       clock(new Date(Number(decision.time))),
       badge(names[decision.verdict] ?? decision.verdict, kinds[decision.verdict]),
-      element("span", { title: decision.hook }, decision.plugin),
+      [decision.plugin, element("span", { class: "hint" }, ` ${decision.hook}`)],
       request(decision.call, fromBase64(decision.key)),
       caller(decision),
       decision.text ?? "",

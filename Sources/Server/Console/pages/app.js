@@ -1,11 +1,13 @@
 // Starts the console: login, streams, and the change between views.
 
 import { call, session, Stream } from "./gateway.js";
+import { connectionFlags } from "./command.js";
 import { cluster } from "./cluster.js";
 import { byID, element, fill, setText } from "./dom.js";
 import { refuseDetails, showDetails, showFigures, showMembers } from "./overview.js";
 import { refuseActivity, showActivity } from "./activity.js";
 import { forgetAudit, openAudit } from "./audit.js";
+import { closeKey } from "./key.js";
 import { forgetKeys, openKeys } from "./keys.js";
 import { showOperations } from "./operations.js";
 import { forgetPlugins, openPlugins } from "./plugins.js";
@@ -121,11 +123,17 @@ function showView() {
   openers[view]();
 }
 
+byID("tls-flags").value = connectionFlags.text;
+byID("tls-flags").addEventListener("change", (event) => {
+  connectionFlags.text = event.target.value.trim();
+  showView();
+});
+
 // MARK: Login
 
 async function loadViewer() {
   viewer.isUnknown = false;
-  await viewer.load().catch((error) => (viewer.isUnknown = [0, 4, 14].includes(error.code)));
+  await viewer.load().catch((error) => (viewer.isUnknown = error.isTransient));
   if (viewer.isAdministrator) activity.start();
   else hideActivity(viewer.notice);
 }
@@ -143,6 +151,7 @@ async function enter() {
   // The session may have ended.
   if (!byID("login").hidden) return;
   byID("navigation").hidden = false;
+  byID("tls").hidden = location.protocol !== "https:";
   setText(byID("user"), session.user ?? "");
   setText(byID("sign"), session.user ? "Sign out" : "Sign in");
   byID("sign").hidden = false;
@@ -156,14 +165,14 @@ function leave(text = "") {
   byID("confirm").close();
   session.end();
   connection = "connecting";
-  cluster.figures = undefined;
-  cluster.members = [];
+  Object.assign(cluster, { figures: undefined, members: [], signature: "" });
+  closeKey();
   showAlerts([]);
   setText(byID("connection"), "");
   setText(byID("where"), "");
   setText(byID("user"), "");
   byID("sign").hidden = true;
-  byID("navigation").hidden = true;
+  byID("navigation").hidden = byID("tls").hidden = true;
   for (const view of views) byID(view).hidden = true;
   byID("login").hidden = false;
   byID("back").hidden = !isOpenToAll;

@@ -5,6 +5,7 @@ import { moonctl } from "./command.js";
 import { badge, byID, commandBox, element, fill, replace, setText } from "./dom.js";
 import { moment, plural } from "./format.js";
 import { call } from "./gateway.js";
+import { keyAddress } from "./key.js";
 import { showValue } from "./value.js";
 import { viewer } from "./viewer.js";
 
@@ -100,10 +101,11 @@ function subject(record) {
   const op = ops.find(({ kind }) => kind === "put" || kind === "delete_range") ?? ops[0];
   const start = op?.key ?? (op?.key_prefix && `${op.key_prefix}…`);
   const key = start ? show(encode(start)) : op?.key_b64 ? show(fromBase64(op.key_b64)) : op?.key_hash ? `hash ${op.key_hash.slice(0, 12)}` : "";
+  const whole = op && !op.range_end && !op.range_end_b64 && (op.key ? encode(op.key) : op.key_b64 && fromBase64(op.key_b64));
   const others = ops.filter((each) => each !== op && each.kind !== "compare").length;
   return [
     op && op.kind !== record.rpc ? `${record.rpc}: ${op.kind} ` : `${record.rpc} `,
-    key ? element("code", {}, key, op.range_end && "…") : (record.name ?? ""),
+    whole ? element("a", { class: "mono", href: keyAddress("key", whole) }, key) : key ? element("code", {}, key, op.range_end && "…") : (record.name ?? ""),
     others > 0 && ` and ${others} more`,
     record.branch === "failure" && " (failure branch)",
   ];

@@ -8,6 +8,7 @@ const context = 3;
 /** The table of the search has this many cells at most. Beyond that, the whole changed part counts as replaced. */
 const mostCells = 4_000_000;
 const mostShownLines = 2000;
+const mostLineLength = 8192;
 
 /** All lines of both texts in order, each as [mark, line]. The marks are "-", "+" and " ". */
 export function differences(before, after) {
@@ -42,7 +43,7 @@ function align(old, now) {
 
 /** The changed lines with their context. `undefined` stands for a text that does not exist. */
 export function showDiff(before, after) {
-  if (before === after) return element("p", { class: "hint" }, "The text is the same.");
+  if (before === after) return element("p", { class: "hint" }, "The text is the same, apart from any layout of JSON.");
   const steps = differences(before, after);
   const isNear = (index) => steps.slice(Math.max(0, index - context), index + context + 1).some(([mark]) => mark !== " ");
   const lines = [];
@@ -54,7 +55,7 @@ export function showDiff(before, after) {
   steps.forEach(([mark, line], index) => {
     if (lines.length >= mostShownLines || !isNear(index)) return (omitted += 1);
     closeGap("unchanged line");
-    lines.push(element({ "-": "del", "+": "ins", " ": "span" }[mark], {}, `${mark} ${line}`));
+    lines.push(element({ "-": "del", "+": "ins", " ": "span" }[mark], {}, `${mark} ${line.slice(0, mostLineLength)}${line.length > mostLineLength ? "… (the line goes on)" : ""}`));
   });
   closeGap(lines.length >= mostShownLines ? "more line" : "unchanged line");
   return element("pre", { class: "diff", tabindex: 0, role: "group", "aria-label": "Changes" }, lines);

@@ -6,12 +6,14 @@ import { showDiff } from "./diff.js";
 import { button, commandBox, element, input, replace, setText, status } from "./dom.js";
 import { count } from "./format.js";
 import { call } from "./gateway.js";
-import { compactJSON, formatJSON, highlight, isJSON, language, readable } from "./value.js";
+import { compactJSON, formatJSON, highlight, isJSON, language, mostColouredLength, readable } from "./value.js";
 import { viewer } from "./viewer.js";
 import { commit, conditionalWrite, Conflict, dryRun, hasSurprises, showDryRun } from "./write.js";
 
 /** Milliseconds after the last keystroke until the policies are asked. Each question leaves an audit record. */
 const pause = 500;
+/** A text area with many more lines is slow to type in. */
+const mostIndentedLines = 3000;
 
 export class Editor {
   /**
@@ -26,11 +28,14 @@ export class Editor {
     this.hasEscapes = !isText(this.original) || this.original.includes(0x0d);
     const stored = this.hasEscapes ? withEscapes(this.original) : text(this.original);
     const isOneLine = !this.hasEscapes && isJSON(stored) && !stored.includes("\n");
-    this.initial = isOneLine ? formatJSON(stored) : stored;
+    const indented = isOneLine ? formatJSON(stored) : stored;
+    this.initial = indented.split("\n").length <= mostIndentedLines ? indented : stored;
 
     this.name = isNew ? input("key", { required: true, value: show(key), class: "mono" }) : undefined;
     this.area = element("textarea", { name: "value", id: "editor-value", autocapitalize: "none", spellcheck: "false" }, this.initial);
     this.colours = element("pre", { "aria-hidden": "true" });
+    this.code = element("div", { class: "code" }, element("div", {}, this.colours, this.area));
+    this.lines = [];
     this.oneLine = element("input", { type: "checkbox", name: "one-line", checked: isOneLine });
     this.json = element("div", { class: "row" }, button("Format", () => this.format(), { class: "quiet" }), element("label", { class: "check" }, this.oneLine, "Save JSON on one line"));
     this.syntax = element("p", { class: "hint" });
@@ -38,20 +43,21 @@ export class Editor {
     this.preview = element("div", { class: "preview", role: "status" });
     this.command = commandBox();
     this.saveButton = element("button", { class: "primary" }, isNew ? "Create" : "Save");
+    this.discard = button("Discard", () => this.end(), { name: "discard" });
     this.result = status();
     this.form = element(
       "form",
       { class: "editor", onsubmit: (event) => this.save(event), oninput: () => this.changed(), onkeydown: (event) => this.press(event) },
       this.name && element("label", {}, "Key", this.name),
       element("label", { for: "editor-value" }, this.hasEscapes ? "Value, with \\xNN for a byte and \\\\ for a backslash" : "Value"),
-      element("div", { class: "code" }, element("div", {}, this.colours, this.area)),
+      this.code,
       this.json,
       this.syntax,
       this.conflict,
       element("h3", {}, "What the policies would say"),
       this.preview,
       this.command,
-      element("div", { class: "row" }, this.saveButton, button("Discard", () => this.end(), { name: "discard" })),
+      element("div", { class: "row" }, this.saveButton, this.discard),
       this.result,
     );
     this.changed();
@@ -89,18 +95,31 @@ export class Editor {
 
   changed() {
     const source = this.area.value;
-    const looksLikeJSON = !this.hasEscapes && language(source) === "json";
-    // The final line break gives an empty last line its height.
-    replace(this.colours, this.hasEscapes ? source : highlight(source), "\n");
-    this.json.hidden = !looksLikeJSON;
-    setText(this.syntax, looksLikeJSON && !isJSON(source) ? "This is not valid JSON. It would be saved as it is." : "");
-    const [key, value] = [this.key, this.value];
-    this.write = conditionalWrite(key, value, this.base);
-    this.command.set(putCommand(key, value, this.write.flags));
+    const kind = this.hasEscapes ? "" : language(source);
+    const isLong = source.length > mostColouredLength;
+    this.code.classList.toggle("plain", isLong);
+    this.paint(isLong ? [] : source.split("\n"), kind);
+    this.json.hidden = kind !== "json";
+    setText(this.syntax, kind === "json" ? jsonProblem(source) : "");
+    this.write = conditionalWrite(this.key, this.value, this.base);
+    this.command.set(putCommand(this.key, this.value, this.write.flags));
     this.result.tell("");
     this.preview.classList.add("stale");
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.check(), pause);
+  }
+
+  /** Replaces only the lines that have changed, because the layout of all of them takes too long for a keystroke. */
+  paint(lines, kind) {
+    const old = this.lines;
+    const most = kind === this.kind ? Math.min(old.length, lines.length) : 0;
+    let [head, tail] = [0, 0];
+    while (head < most && old[head] === lines[head]) head += 1;
+    while (head + tail < most && old.at(-1 - tail) === lines.at(-1 - tail)) tail += 1;
+    const nodes = [...this.colours.children];
+    for (const node of nodes.slice(head, old.length - tail)) node.remove();
+    for (const line of lines.slice(head, lines.length - tail)) this.colours.insertBefore(element("div", {}, highlight(line, kind)), nodes[old.length - tail] ?? null);
+    Object.assign(this, { lines, kind });
   }
 
   /** Shows what the policies would say about the present text. Returns their response, or nothing after a failure. */
@@ -126,21 +145,21 @@ export class Editor {
     event.preventDefault();
     if (this.isSaving) return;
     const [key, write] = [this.key, this.write];
-    this.isSaving = this.area.readOnly = true;
+    this.isSaving = this.area.readOnly = this.discard.disabled = true;
     try {
       if (this.checked !== write && hasSurprises((await this.check()) ?? {})) {
         return this.result.tell("Not saved yet. Read what the policies would do, then save again.");
       }
+      // The user may have changed the name meanwhile.
+      if (write !== this.write) return;
       this.result.tell("Saving…");
       await commit(write);
       this.end(key);
     } catch (error) {
-      // The codes of a missing response, a timeout and an unavailable member.
-      const isUnknown = [0, 4, 14].includes(error.code);
-      this.result.tell(`${error.message.replace(/\.$/, "")}. Your text is kept.${isUnknown ? " It may have been written; saving again is safe." : ""}`, "problem");
+      this.result.tell(`${error.message.replace(/\.$/, "")}. Your text is kept.${error.isTransient ? " It may have been written; saving again is safe." : ""}`, "problem");
       if (error instanceof Conflict) call("kv/range", { key: toBase64(key) }).then((answer) => this.notice(answer.kvs?.[0]), () => {});
     } finally {
-      this.isSaving = this.area.readOnly = false;
+      this.isSaving = this.area.readOnly = this.discard.disabled = false;
     }
   }
 
@@ -158,7 +177,7 @@ export class Editor {
     };
     replace(
       this.conflict,
-      element("p", {}, isOwn ? "The key has your text now." : `Somebody else ${what}.`),
+      element("p", {}, isOwn ? "The key has your text now." : `Another request ${what}.`),
       (this.fixedKey || !viewer.isSecret(this.key)) && showDiff(before, after),
       button("Let my text replace that version", accept, { name: "accept" }),
     );
@@ -169,6 +188,15 @@ export class Editor {
   end(key) {
     clearTimeout(this.timer);
     this.onEnd(key);
+  }
+}
+
+function jsonProblem(source) {
+  try {
+    JSON.parse(source);
+    return "";
+  } catch (error) {
+    return `This is not valid JSON: ${error.message}`;
   }
 }
 

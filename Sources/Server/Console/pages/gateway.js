@@ -2,6 +2,9 @@
 
 const base = new URL("../v3/", document.baseURI);
 const storageName = "moonraft-session";
+/** A member responds sooner, if only with a timeout. These calls take as long as their work does. */
+const callMilliseconds = 20_000;
+const longCalls = ["kv/compaction", "maintenance/defragment"];
 const unauthenticated = [
   "etcdserver: invalid auth token",
   "etcdserver: user name is empty",
@@ -19,6 +22,11 @@ export class CallError extends Error {
 
   get needsLogin() {
     return this.code === 16 || unauthenticated.includes(this.message);
+  }
+
+  /** Whether the member did not respond, ran out of time or was unavailable. A write may then have happened. */
+  get isTransient() {
+    return [0, 4, 14].includes(this.code);
   }
 
   get isForbidden() {
@@ -55,7 +63,8 @@ export async function call(path, message = {}) {
   let response;
   let answer;
   try {
-    response = await fetch(new URL(path, base), { method: "POST", headers, body: JSON.stringify(message) });
+    const signal = longCalls.includes(path) ? undefined : AbortSignal.timeout(callMilliseconds);
+    response = await fetch(new URL(path, base), { method: "POST", headers, body: JSON.stringify(message), signal });
     answer = await response.json();
   } catch {
     throw new CallError(response ? `The server responded with status ${response.status}.` : "The server does not respond.", 0);
@@ -117,7 +126,7 @@ export class Stream {
     clearTimeout(this.timer);
     this.timer = undefined;
     const socket = this.socket;
-    this.socket = undefined;
+    Object.assign(this, { socket: undefined, isOpen: false });
     socket?.close();
   }
 
@@ -152,7 +161,7 @@ export class Stream {
 
   ended(error) {
     // The server is stopping, or it has no leader now. It may be back soon.
-    const mayReturn = !error || error.code === 14 || error.code === 4;
+    const mayReturn = !error || error.isTransient;
     if (error) failed(error);
     if (!mayReturn) {
       this.stop();

@@ -6,8 +6,9 @@ import { showDiff } from "./diff.js";
 import { badge, button, commandBox, element, replace, setText, status } from "./dom.js";
 import { count, moment, size } from "./format.js";
 import { call } from "./gateway.js";
+import { confirm } from "./operation.js";
 import { readable } from "./value.js";
-import { commit, conditionalWrite } from "./write.js";
+import { commit, conditionalWrite, dryRun, hasSurprises, showDryRun } from "./write.js";
 
 const versionsAtOnce = 10;
 const mostVersions = 999;
@@ -18,7 +19,7 @@ const mostOpenBytes = 64 * 1024;
 const exactMilliseconds = 3000;
 
 export class History {
-  /** @param {{bytes: Uint8Array, pair?: object, isHidden: boolean}} key is read at each use */
+  /** @param {{bytes: Uint8Array, pair?: object, isHidden: boolean, isWritable: boolean}} key is read at each use */
   constructor(key) {
     Object.assign(this, { key, limit: versionsAtOnce, items: new Map(), values: new Map() });
     this.list = element("ol", { class: "versions" });
@@ -32,12 +33,15 @@ export class History {
   }
 
   async load() {
+    // One more, because each version is compared with the one before.
+    const request = (this.request = call("inspection/history", { key: toBase64(this.key.bytes), limit: this.limit + 1 }));
     try {
-      // One more, because each version is compared with the one before.
-      this.answer = await call("inspection/history", { key: toBase64(this.key.bytes), limit: this.limit + 1 });
+      const answer = await request;
+      if (request !== this.request) return;
+      this.answer = answer;
       this.show();
     } catch (error) {
-      setText(this.note, error.message);
+      if (request === this.request) setText(this.note, error.message);
     }
   }
 
@@ -57,14 +61,14 @@ export class History {
     const notes = [
       !more && (compacted ? `The history before revision ${count(compacted)} has been compacted.` : versions.length === 0 && "The key has never existed."),
       versions.length > 0 && !hasAuthors && "Only administrators see authors.",
-      hasAuthors && shown.some((version) => !version.request_id) && "A version without an author has no audit record.",
+      hasAuthors && shown.some((version) => !version.request_id) && "A version without an author has no audit record with keys.",
       ...problems.map(({ member, message }) => `Records of ${member} may be missing: ${message}.`),
     ];
     setText(this.note, notes.filter(Boolean).join(" "));
   }
 
   item(version, before, index) {
-    const canRestore = index > 0 && !version.deleted;
+    const canRestore = index > 0 && !version.deleted && this.key.isWritable;
     const command = canRestore && commandBox();
     const changes = element("div", {});
     const isOpen = index < openVersions && !this.key.isHidden && Math.max(version.value_size ?? 0, before?.value_size ?? 0) <= mostOpenBytes;
@@ -97,7 +101,10 @@ export class History {
 
   /** The value of a version; undefined for a deletion. Permissions and plugins see an ordinary read. */
   async value(version) {
-    if (!version || version.deleted) return undefined;
+    return !version || version.deleted ? undefined : fromBase64((await this.pair(version)).value);
+  }
+
+  async pair(version) {
     if (!this.values.has(version.revision)) {
       const request = call("kv/range", { key: toBase64(this.key.bytes), revision: this.readRevision(version) });
       this.values.set(version.revision, request);
@@ -105,7 +112,7 @@ export class History {
     }
     const pair = (await this.values.get(version.revision)).kvs?.[0];
     if (pair?.mod_revision !== version.revision) throw new Error("This version has been compacted.");
-    return fromBase64(pair.value);
+    return pair;
   }
 
   async showChanges(target, version, before) {
@@ -128,7 +135,17 @@ export class History {
     const { bytes, pair } = this.key;
     this.result.tell("Restoring…");
     try {
-      const revision = await commit(conditionalWrite(bytes, await this.value(version), pair));
+      const old = await this.pair(version);
+      if (pair && !this.key.isHidden && pair.value === old.value) return this.result.tell("The key has this value already.");
+      const write = conditionalWrite(bytes, fromBase64(old.value), pair);
+      const answer = await dryRun({ request_txn: write.txn });
+      const warning = old.lease && !pair?.lease ? "That version had a lease. The restored key has none, so it will not expire." : "";
+      if (warning || hasSurprises(answer)) {
+        this.result.tell("");
+        const question = { title: `Restore revision ${count(version.revision)}?`, warning, details: showDryRun(answer), command: this.restoreCommand(version), action: "Restore" };
+        if (!(await confirm(question))) return;
+      }
+      const revision = await commit(write);
       this.result.tell(`Revision ${count(version.revision)} is restored as revision ${count(revision)}.`, "done");
     } catch (error) {
       this.result.tell(error.message, "problem");

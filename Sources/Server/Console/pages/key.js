@@ -14,6 +14,7 @@ import { commit, conditionalWrite, dryRun, showDryRun } from "./write.js";
 
 /** Milliseconds between two reads of a key that keeps changing. The first one also waits, for the audit record. */
 const [firstPause, laterPause] = [150, 1000];
+const retryPause = 3000;
 
 /** The open editors by key; "" for a new key. They stay while the user looks at something else. */
 const editors = new Map();
@@ -65,7 +66,7 @@ export function openKey(bytes) {
 
 class OpenKey {
   constructor(bytes) {
-    Object.assign(this, { bytes, encoded: toBase64(bytes), isHidden: viewer.isSecret(bytes), revision: 0 });
+    Object.assign(this, { bytes, encoded: toBase64(bytes), isHidden: viewer.isSecret(bytes), isWritable: viewer.mayWrite(bytes), revision: 0 });
     this.note = element("p", { class: "hint", role: "status" }, "Loading…");
     this.main = element("div", {});
     this.result = status();
@@ -78,24 +79,30 @@ class OpenKey {
     setText(byID("key-title"), show(bytes));
     replace(byID("key-body"), this.note, this.result, this.main);
     if (!viewer.mayRead(bytes)) setText(this.note, "Your roles do not include this key.");
-    else this.read().then((isRead) => isRead && this === current && this.stream.start());
+    else this.follow();
+  }
+
+  /** Reads the key, and watches it from that revision on. */
+  async follow() {
+    if ((await this.read()) && this === current) this.stream.start();
   }
 
   close() {
     this.stream.stop();
     clearTimeout(this.timer);
+    clearTimeout(this.retry);
   }
 
   async read() {
     try {
       // A secret value is not even fetched before the click.
-      const isHidden = this.isHidden;
+      const isHidden = this.isHidden && !this.isRevealed;
       const answer = await call("kv/range", { key: this.encoded, keys_only: isHidden });
-      if (this !== current || isHidden !== this.isHidden || Number(answer.header.revision) < this.revision) return true;
+      if (this !== current || (isHidden && this.isRevealed) || Number(answer.header.revision) < this.revision) return true;
       const pair = answer.kvs?.[0];
       const state = [pair?.mod_revision, isHidden, editors.has(this.encoded)].join();
       if (this.revision && !pair !== !this.pair) announce();
-      Object.assign(this, { pair, revision: Number(answer.header.revision) });
+      Object.assign(this, { pair, isHidden, revision: Number(answer.header.revision) });
       setText(this.note, "");
       if (state !== this.shown) this.show();
       this.shown = state;
@@ -104,7 +111,10 @@ class OpenKey {
       return true;
     } catch (error) {
       setText(this.note, error.message);
-      if (this === current && editors.has(this.encoded)) replace(this.main, editors.get(this.encoded).form);
+      if (this !== current) return false;
+      if (editors.has(this.encoded) && !this.isHidden) replace(this.main, editors.get(this.encoded).form);
+      clearTimeout(this.retry);
+      if (error.isTransient) this.retry = setTimeout(() => this.follow(), retryPause);
       return false;
     }
   }
@@ -113,7 +123,7 @@ class OpenKey {
     if (answer.canceled) {
       this.stream.stop();
       // After a compaction, the watch starts again from a new read.
-      if (answer.compact_revision) this.read().then((isRead) => isRead && this === current && this.stream.start());
+      if (answer.compact_revision) this.follow();
       else setText(this.note, answer.cancel_reason || "The server has ended the watch.");
     } else if (answer.events) {
       this.isStale = true;
@@ -153,17 +163,18 @@ class OpenKey {
       element(
         "div",
         { class: "row" },
-        isHidden ? button("Show the value", () => this.reveal(), { id: "reveal" }) : button(pair ? "Edit" : "Create", () => this.edit(), { id: "edit", class: "primary" }),
-        pair && button("Delete", () => this.delete(), { id: "delete", class: "danger" }),
+        isHidden ? button("Show the value", () => this.reveal(), { id: "reveal" }) : this.isWritable && button(pair ? "Edit" : "Create", () => this.edit(), { id: "edit", class: "primary" }),
+        pair && this.isWritable && button("Delete", () => this.delete(), { id: "delete", class: "danger" }),
+        !this.isWritable && element("p", { class: "hint" }, "Your roles only let you read this key."),
       ),
       pair && element("dl", { class: "facts" }, facts.filter(Boolean).map(([name, fact]) => [element("dt", {}, name), element("dd", {}, fact)])),
       pair && commandBox(moonctl("get", [this.bytes])),
     );
-    if (hadFocus) this.main.querySelector("button").focus();
+    if (hadFocus) this.main.querySelector("button")?.focus();
   }
 
   reveal() {
-    this.isHidden = false;
+    this.isRevealed = true;
     this.read();
   }
 

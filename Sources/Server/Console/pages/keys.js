@@ -47,7 +47,9 @@ export function openKeys() {
     openNewKey(bytes);
   } else {
     closeKey();
-    browse(bytes);
+    // A whole name opens its key, and the history of one that has been deleted.
+    const asked = location.hash;
+    browse(bytes).then((isKey) => isKey && location.hash === asked && openKey(bytes));
   }
   markCurrent();
 }
@@ -62,7 +64,8 @@ export function forgetKeys() {
   for (const id of ["key-list", "changes", "path", "keys-result"]) byID(id).replaceChildren();
 }
 
-function browse(newPrefix) {
+/** Returns whether the prefix names a key rather than a group of keys. */
+async function browse(newPrefix) {
   if (String(newPrefix) !== String(prefix)) watch.stop();
   prefix = newPrefix;
   byID("prefix-form").elements.prefix.value = show(prefix);
@@ -70,7 +73,10 @@ function browse(newPrefix) {
   commands.list.set(moonctl("get --prefix --keys-only", [prefix]));
   commands.watch.set(moonctl("watch --prefix", [prefix]));
   showPath();
-  load();
+  byID("new-key").hidden = viewer.within(prefix, viewer.writable).length === 0;
+  const entries = await load();
+  if (!entries || prefix.length === 0 || prefix.at(-1) === slash || !viewer.mayRead(prefix)) return false;
+  return entries.length === 0 || compare(entries[0].bytes, prefix) === 0;
 }
 
 function showPath() {
@@ -127,10 +133,15 @@ async function countKeys(prefixes) {
   return counts;
 }
 
-/** @param {Uint8Array} [start] the first key of the page, unless it is the first page */
+/**
+ * Returns the entries of the page; nothing after a failure, or if another page has been asked for.
+ *
+ * @param {Uint8Array} [start] the first key of the page, unless it is the first page
+ */
 async function load(start) {
   turn += 1;
   const mine = turn;
+  if (start !== pageStart) byID("key-list").scrollTop = 0;
   pageStart = start;
   setText(byID("key-count"), "Loading…");
   byID("delete-prefix").hidden = true;
@@ -145,10 +156,11 @@ async function load(start) {
     byID("key-list").replaceChildren(...entries.map(entryItem));
     const isPartial = !viewer.mayReadAll(prefix);
     setText(byID("key-count"), total ? plural(total, "key") + (isPartial ? " that you may read" : "") : isPartial ? "No keys that you may read." : "No keys here.");
-    byID("delete-prefix").hidden = total === 0 || prefix.length === 0 || isPartial;
+    byID("delete-prefix").hidden = total === 0 || prefix.length === 0 || isPartial || !viewer.mayWriteAll(prefix);
     byID("next-page").hidden = next === undefined;
     byID("first-page").hidden = start === undefined;
     markCurrent();
+    return entries;
   } catch (error) {
     if (mine !== turn) return;
     byID("key-list").replaceChildren();
@@ -166,6 +178,7 @@ async function deletePrefix() {
   };
   try {
     const [[total], answer] = await Promise.all([countKeys([doomed]), dryRun({ request_delete_range: range })]);
+    if (answer.code) return tell(answer.message, "problem");
     const question = {
       title: `Delete ${plural(total, "key")}?`,
       warning: `This deletes every key that begins with ${show(doomed)}, also one that is created meanwhile.`,

@@ -20,6 +20,8 @@ byID("sets").before(result);
 /** The files of packages by digest. They never change. */
 const packages = new Map();
 let state;
+/** The newest request for the sets. The response to an older one is dropped. */
+let listing;
 
 export async function openPlugins() {
   forgetPlugins(viewer.isAdministrator ? "Loading…" : viewer.notice);
@@ -42,16 +44,20 @@ function find(number) {
 }
 
 async function loadSets() {
-  state = await call("plugins/list");
+  const request = (listing = call("plugins/list"));
+  const answer = await request;
+  if (request !== listing) return;
+  state = answer;
   const sets = state.sets ?? [];
-  const rollBack = () => activate(find(state.previous), "Roll back to", { target: "PREVIOUS" }, moonctl("plugin rollback"));
+  const previous = find(state.previous);
+  const rollBack = () => activate(previous, "Roll back to", { target: "PREVIOUS" }, moonctl("plugin rollback"));
   replace(
     byID("active-set"),
     element(
       "div",
       { class: "row" },
       element("p", {}, state.active ? `Set ${state.active} is active on all members.` : sets.length ? "No set is active." : "The cluster has no set yet. This command stores one:"),
-      find(state.previous) && button(`Roll back to set ${state.previous}`, rollBack, { id: "roll-back", class: "danger" }),
+      previous && button(`Roll back to set ${state.previous}`, rollBack, { id: "roll-back", class: "danger" }),
     ),
     commandBox(sets.length ? moonctl("plugin list") : moonctl("plugin push", ["DIRECTORY"])),
   );
@@ -83,11 +89,12 @@ function setItem(set, before) {
 
 async function activate(set, verb, request, command) {
   const question = { title: `${verb} set ${set.number}?`, warning: "All members check the set, and then switch at the same revision.", details: difference(find(state.active), set), command, action: verb.replace(" to", "") };
+  const seen = state.activation;
   if (!(await confirm(question))) return;
   result.tell("The members check the set…");
   try {
     // A rollback has no number, so it would undo whatever somebody else has activated meanwhile.
-    if (request.target && (await call("plugins/list")).activation !== state.activation) throw new Error("Nothing was done, because another set has been activated meanwhile.");
+    if (request.target && (await call("plugins/list")).activation !== seen) throw new Error("Nothing was done, because another set has been activated meanwhile.");
     const { activation } = await call("plugins/activate", request);
     const ended = activation.revision ? activation : await outcome(activation.id);
     if (ended.reason) throw new Error(`Nothing has changed. ${cluster.name(ended.member)} rejects the set: ${ended.reason}`);

@@ -25,8 +25,8 @@ export async function openUsage() {
     // A damaged address shows the start.
   }
   form.elements.prefix.value = show(prefix);
-  const separator = form.elements.separator.value || "/";
-  command.set(moonctl(`usage --limit=${limit}${separator === "/" ? "" : ` --separator=${quote(separator)}`}`, prefix.length ? [prefix] : []));
+  const separator = form.elements.separator.value;
+  command.set(moonctl(`usage --limit=${limit}${separator && ` --separator=${quote(separator)}`}`, prefix.length ? [prefix] : []));
   const links = viewer.mayReadAll(new Uint8Array()) ? [] : viewer.prefixes.map((each) => [" ", element("a", { class: "mono", href: address(each) }, show(each))]);
   replace(byID("usage-prefixes"), links.length > 0 && ["You may read:", links]);
   forgetUsage(viewer.mayReadAll(prefix) ? "Measuring…" : "Choose a prefix that you may read completely.");
@@ -62,7 +62,7 @@ function showUsage(answer, measure) {
   const operation = (text) => element("a", { href: "#operations" }, text);
   replace(
     byID("usage-figures"),
-    figure("Database", size(used), quota ? `${Math.round((100 * used) / quota)} % of the quota of ${size(quota)}` : "no quota"),
+    figure("Database, with overhead", size(used), quota ? `${Math.round((100 * used) / quota)} % of the quota of ${size(quota)}` : "no quota"),
     figure("Live", size(live), `in ${plural(keys, "key")}`),
     figure("History", size(history), operation("A compaction"), " frees it"),
     figure("Free in the file", size(Math.max(0, file - used)), operation("A defragmentation"), " returns it"),

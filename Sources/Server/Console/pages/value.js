@@ -6,7 +6,7 @@ import { fields } from "./protobuf.js";
 
 const mostShownBytes = 256 * 1024;
 /** Longer texts get no colours, because each token is an element. */
-const mostColouredLength = 64 * 1024;
+export const mostColouredLength = 64 * 1024;
 /** Deeper levels of JSON are not indented further, so the text cannot grow with the square of its length. */
 const deepestIndent = 32;
 
@@ -54,8 +54,8 @@ const patterns = {
 };
 
 /** The text as nodes with colours. */
-export function highlight(source) {
-  const pattern = source.length <= mostColouredLength && patterns[language(source)];
+export function highlight(source, kind = language(source)) {
+  const pattern = source.length <= mostColouredLength && patterns[kind];
   if (!pattern) return [source];
   const nodes = [];
   let end = 0;
@@ -67,9 +67,9 @@ export function highlight(source) {
   return [...nodes, source.slice(end)];
 }
 
-/** A value as people read it. Diffs compare this form. */
+/** A whole value as people read it. Diffs compare this form. */
 export function readable(bytes) {
-  if (bytes.length > mostShownBytes || !isText(bytes)) return excerpt(bytes, mostShownBytes);
+  if (!isText(bytes)) return show(bytes);
   return isJSON(text(bytes)) ? formatJSON(text(bytes)) : text(bytes);
 }
 
@@ -98,7 +98,7 @@ export function summary(bytes, length) {
 
 export function showValue(bytes) {
   if (bytes.length === 0) return element("p", { class: "empty" }, "The value is empty.");
-  const content = element("pre", { class: "value", tabindex: 0, role: "group", "aria-label": "Value" }, highlight(readable(bytes)));
+  const content = element("pre", { class: "value", tabindex: 0, role: "group", "aria-label": "Value" }, highlight(bytes.length > mostShownBytes ? excerpt(bytes, mostShownBytes) : readable(bytes)));
   const object = kubernetesObject(bytes);
   if (!object) return content;
   const title = element("p", { class: "object" }, object);

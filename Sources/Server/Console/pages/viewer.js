@@ -5,20 +5,26 @@ import { call, session } from "./gateway.js";
 
 const everything = [{ key: Uint8Array.of(0), end: Uint8Array.of(0) }];
 
+function covers(ranges, first, last) {
+  return ranges.some(({ key, end }) => compare(key, first) <= 0 && (isOpen(end) || (!isOpen(last) && compare(last, end) <= 0)));
+}
+
 export const viewer = {
   /** Set while the server could not be asked. */
   isUnknown: false,
   isAdministrator: false,
   /** Disjoint ranges in ascending order. */
   readable: everything,
+  writable: everything,
   /** Until the server has named the prefixes, every value counts as secret. */
   secrets: [new Uint8Array()],
 
   async load() {
-    Object.assign(this, { isAdministrator: false, readable: everything, secrets: [new Uint8Array()] });
+    Object.assign(this, { isAdministrator: false, readable: everything, writable: everything, secrets: [new Uint8Array()] });
     const answer = await call("console/viewer");
     this.isAdministrator = answer.administrator === true;
-    this.readable = (answer.readable ?? []).map((range) => ({ key: fromBase64(range.key), end: fromBase64(range.range_end) }));
+    const decoded = (ranges = []) => ranges.map((range) => ({ key: fromBase64(range.key), end: fromBase64(range.range_end) }));
+    [this.readable, this.writable] = [decoded(answer.readable), decoded(answer.writable)];
     this.secrets = (answer.secret_prefixes ?? []).map(fromBase64);
   },
 
@@ -31,10 +37,10 @@ export const viewer = {
     return this.secrets.some((prefix) => startsWith(key, prefix));
   },
 
-  /** The parts of a prefix that the user may read. */
-  within(prefix) {
+  /** The parts of a prefix that the user may read, or that are among other ranges. */
+  within(prefix, ranges = this.readable) {
     const [first, last] = [prefix.length ? prefix : Uint8Array.of(0), prefixEnd(prefix)];
-    return this.readable
+    return ranges
       .map(({ key, end }) => ({
         key: compare(key, first) > 0 ? key : first,
         end: isOpen(last) || (!isOpen(end) && compare(end, last) < 0) ? end : last,
@@ -43,12 +49,19 @@ export const viewer = {
   },
 
   mayReadAll(prefix) {
-    const [part] = this.within(prefix);
-    return part !== undefined && compare(part.end, prefixEnd(prefix)) === 0 && compare(part.key, prefix.length ? prefix : Uint8Array.of(0)) === 0;
+    return covers(this.readable, prefix.length ? prefix : Uint8Array.of(0), prefixEnd(prefix));
+  },
+
+  mayWriteAll(prefix) {
+    return covers(this.writable, prefix.length ? prefix : Uint8Array.of(0), prefixEnd(prefix));
   },
 
   mayRead(key) {
-    return this.within(key).some((part) => compare(part.key, key) === 0 && (isOpen(part.end) || compare(after(key), part.end) <= 0));
+    return covers(this.readable, key, after(key));
+  },
+
+  mayWrite(key) {
+    return covers(this.writable, key, after(key));
   },
 
   /** The readable ranges that are whole prefixes. */
