@@ -467,6 +467,17 @@ def test_every_view_fits_and_can_be_read(console, root, width, is_dark):
                 and node["role"]["value"] in ("button", "link", "textbox", "checkbox", "combobox", "spinbutton")] == [], view
 
 
+def test_the_longest_name_of_a_call_fits_on_a_phone(console, root):
+    console.resize(400)
+    root.call("Auth.RoleAdd", name="long")
+
+    def fits():
+        root.call("Auth.RoleGrantPermission", name="long", perm={"key": b"/a"})
+        return console.run("document.getElementById('calls').textContent.includes('RoleGrantPermission')"
+                           " && [document.documentElement.scrollWidth]")
+    assert eventually(fits, 20) == [400]
+
+
 def test_the_keyboard_reaches_everything(console, root):
     """Tab visits each control, shows where it is, and leaves the page at the end."""
     missed = """[...document.querySelectorAll("main :is(a, button, input, select, textarea, summary)")]
