@@ -186,11 +186,12 @@ def test_the_colours_follow_each_change_of_the_text(console):
 
 
 def test_the_tls_flags_that_the_user_has_entered_complete_each_command(production, console, member):
-    visit(console, "in", b"/shop/")
+    edit(console, b"/shop/flagged", "1")
     console.type("#tls-flags", " ".join(map(str, member.ctl_flags[2:8])))
     console.press("Enter")
-    console.wait_text("--cacert", "#keys .command")
-    paste(production, text(console, "#keys .command code"), has_flags=True)
+    for box in ("#keys .command", ".editor .command"):
+        console.wait_text("--cacert", box)
+        paste(production, text(console, box + " code"), has_flags=True)
 
 
 def test_the_header_is_live_again_after_a_second_sign_in(console, member):
@@ -315,6 +316,7 @@ def test_the_name_of_a_deleted_key_opens_its_history_and_a_restore_asks_before_a
     lease = root.grant(600).ID
     root.put(b"/shop/items/leased", b"held", lease=lease)
     root.revoke(lease)
+    root.put(b"/shop/items/leased-too")
     show(console, "keys")
     console.type("#prefix-form [name=prefix]", "/shop/items/leased")
     console.press("Enter")

@@ -82,6 +82,7 @@ export class Editor {
     const field = this.name ?? this.area;
     field.focus();
     field.setSelectionRange(field.value.length, field.value.length);
+    if (field === this.area) for (const each of [this.code, this.area]) each.scrollTop = each.scrollHeight;
   }
 
   press(event) {
@@ -102,7 +103,7 @@ export class Editor {
     this.json.hidden = kind !== "json";
     setText(this.syntax, kind === "json" ? jsonProblem(source) : "");
     this.write = conditionalWrite(this.key, this.value, this.base);
-    this.command.set(putCommand(this.key, this.value, this.write.flags));
+    this.showCommand();
     this.result.tell("");
     this.preview.classList.add("stale");
     clearTimeout(this.timer);
@@ -120,6 +121,10 @@ export class Editor {
     for (const node of nodes.slice(head, old.length - tail)) node.remove();
     for (const line of lines.slice(head, lines.length - tail)) this.colours.insertBefore(element("div", {}, highlight(line, kind)), nodes[old.length - tail] ?? null);
     Object.assign(this, { lines, kind });
+  }
+
+  showCommand() {
+    this.command.set(putCommand(this.key, this.value, this.write.flags));
   }
 
   /** Shows what the policies would say about the present text. Returns their response, or nothing after a failure. */

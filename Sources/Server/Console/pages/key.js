@@ -54,6 +54,7 @@ export function openNewKey(prefix) {
   if (!editors.get("")?.isChanged) editors.set("", new Editor({ key: prefix, isNew: true, onEnd }));
   setText(byID("key-title"), "New key");
   replace(byID("key-body"), editors.get("").form);
+  editors.get("").showCommand();
   editors.get("").focus();
 }
 
@@ -145,6 +146,7 @@ class OpenKey {
     const editor = !isHidden && editors.get(this.encoded);
     if (editor) {
       if (!editor.form.isConnected) replace(this.main, editor.form);
+      editor.showCommand();
       if (!editor.isSaving) editor.notice(pair);
       return;
     }

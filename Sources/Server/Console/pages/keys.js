@@ -51,6 +51,8 @@ export function openKeys() {
     const asked = location.hash;
     browse(bytes).then((isKey) => isKey && location.hash === asked && openKey(bytes));
   }
+  commands.list.set(moonctl("get --prefix --keys-only", [prefix]));
+  commands.watch.set(moonctl("watch --prefix", [prefix]));
   markCurrent();
 }
 
@@ -66,17 +68,19 @@ export function forgetKeys() {
 
 /** Returns whether the prefix names a key rather than a group of keys. */
 async function browse(newPrefix) {
-  if (String(newPrefix) !== String(prefix)) watch.stop();
+  if (String(newPrefix) !== String(prefix)) {
+    watch.stop();
+    byID("key-list").scrollTop = 0;
+  }
   prefix = newPrefix;
   byID("prefix-form").elements.prefix.value = show(prefix);
   setText(byID("keys-result"), "");
-  commands.list.set(moonctl("get --prefix --keys-only", [prefix]));
-  commands.watch.set(moonctl("watch --prefix", [prefix]));
   showPath();
   byID("new-key").hidden = viewer.within(prefix, viewer.writable).length === 0;
   const entries = await load();
   if (!entries || prefix.length === 0 || prefix.at(-1) === slash || !viewer.mayRead(prefix)) return false;
-  return entries.length === 0 || compare(entries[0].bytes, prefix) === 0;
+  if (entries.length > 0 && compare(entries[0].bytes, prefix) === 0) return true;
+  return call("inspection/history", { key: toBase64(prefix), limit: 1 }).then(({ versions }) => versions !== undefined, () => false);
 }
 
 function showPath() {
