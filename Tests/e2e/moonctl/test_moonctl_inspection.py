@@ -157,6 +157,7 @@ def test_history_names_authors_from_every_member_and_only_for_administrators(pro
     assert versions("/index/shop/items/lamp")[0]["plugin"] == "index"
     for version in versions(user="ann"):
         assert "user" not in version and began - 1 < datetime.fromisoformat(version["latest"]).timestamp() < time.time() + 1
+    assert "Only administrators see authors" in ctl(member, "history", "/shop/items/lamp", user="ann").stderr
     assert "permission denied" in ctl(member, "history", "/index/shop/items/lamp", user="ann", check=False).stderr
 
 
@@ -184,6 +185,7 @@ def test_the_oldest_version_can_be_restored_although_it_is_older_than_the_compac
     root.compact(root.put(b"/later").header.revision, physical=True)
     root.put(b"/kept", b"new")
     assert "compacted" in ctl(member, "put", "/kept", "--from-revision=%d" % gone, check=False).stderr
+    assert "future revision" in ctl(member, "put", "/kept", "--from-revision=%d" % (2**63 - 1), check=False).stderr
     ctl(member, "put", "/kept", "--from-revision=%d" % kept)
     assert root.get(b"/kept").value == b"kept"
 

@@ -68,14 +68,26 @@ struct PutCommand: ClientCommand {
     }
 
     private func value(at revision: Int64, _ session: Session) async throws(CommandError) -> Data {
-        // A compaction keeps the version that was current at its revision, however old that version is.
-        let kept = Moonraftpb_HistoryRequest.with {
-            ($0.key, $0.before, $0.limit) = (Data(key.bytes), revision &+ 1, 1)
+        func read(at revision: Int64) async throws(CommandError) -> Etcdserverpb_RangeResponse {
+            let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), revision) }
+            return try await session.call(.range, range)
         }
-        let history: Moonraftpb_HistoryResponse? = try? await session.call(.history, kept)
-        let readable = max(revision, history?.versions.isEmpty == false ? history?.compactRevision ?? 0 : 0)
-        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), readable) }
-        guard let old = (try await session.call(.range, range) as Etcdserverpb_RangeResponse).kvs.first else {
+        let response: Etcdserverpb_RangeResponse
+        do {
+            response = try await read(at: revision)
+        } catch {
+            // A compaction keeps the version that was current at its revision, however old that version is. The history
+            // is the second choice, because it waits for the audit records of all members.
+            let request = Moonraftpb_HistoryRequest.with {
+                ($0.key, $0.before, $0.limit) = (Data(key.bytes), revision &+ 1, 1)
+            }
+            guard error.message?.contains("compacted") == true,
+                let history: Moonraftpb_HistoryResponse = try? await session.call(.history, request),
+                !history.versions.isEmpty
+            else { throw error }
+            response = try await read(at: history.compactRevision)
+        }
+        guard let old = response.kvs.first else {
             throw CommandError(.error, "the key \(GoText.quote(key.bytes)) did not exist at revision \(revision)")
         }
         return old.value

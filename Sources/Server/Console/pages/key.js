@@ -115,7 +115,8 @@ class OpenKey {
       if (this !== current) return false;
       if (editors.has(this.encoded) && !this.isHidden) replace(this.main, editors.get(this.encoded).form);
       clearTimeout(this.retry);
-      if (error.isTransient) this.retry = setTimeout(() => this.follow(), retryPause);
+      // The retries end when the key is closed. A background tab gets no frames, so it sends no requests.
+      if (error.isTransient) this.retry = setTimeout(() => requestAnimationFrame(() => this === current && this.follow()), retryPause);
       return false;
     }
   }
