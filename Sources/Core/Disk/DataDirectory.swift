@@ -6,6 +6,7 @@
 /// DATA/member/wal/      the write-ahead log
 /// DATA/member/db/       the backend
 /// DATA/member/damaged.mdb  the last database that was replaced because it was damaged
+/// DATA/member/damaged.previous.mdb  the one before it, until a repair begins
 /// DATA/member/membership   the members, for a start without a database
 /// DATA/member/index     the key index of a large store, from a clean stop to the next start
 /// DATA/member/snap/     received snapshots
@@ -13,8 +14,10 @@
 /// DATA/member/roster    identifies the other members' data directories
 /// DATA/member/forced    exists once a file or a variable has forced a new cluster
 /// DATA/member/removed   exists once managed membership has removed this member; holds the id of its cluster
+/// DATA/member/removed-history  what that member holds, if it is intact
 /// DATA/member/restoring exists while a backup is being restored into this directory
 /// DATA/member.removed/  such a member, after the process has joined again
+/// DATA/member.removed.N/  an earlier one that may have writes which the later one lacks
 /// DATA/import/          exists while a directory of etcd is being imported
 /// DATA/member.etcd/     etcd's files, after that import
 /// ```
@@ -35,7 +38,9 @@ package struct DataDirectory {
     /// behind, but no log.
     package static func hasData(_ root: String, disk: any Disk) -> Bool {
         let logs = [root, staging(in: root)].flatMap { (try? disk.list($0 + "/member/wal")) ?? [] }
-        return logs.contains { $0.hasSuffix(".wal") } || isEtcd(root, disk)
+        // The term file is written after the log, and shows that a member has run although its log is gone.
+        let hasTermFile = (try? disk.list(root + "/member"))?.contains("term") == true
+        return logs.contains { $0.hasSuffix(".wal") } || hasTermFile || isEtcd(root, disk)
     }
 
     private let disk: any Disk

@@ -24,22 +24,13 @@ package enum StepError: Error, Sendable, Equatable {
     case malformed
     /// There are two leaders in one term. Safety is violated: stop this member.
     case secondLeader(term: Term, known: NodeID, claims: NodeID)
-    /// A leader tries to replace a committed entry. Safety is violated: stop this member.
+    /// The leader has another entry in the place of a committed one. A majority has lost entries: do not follow it.
     case conflictBelowCommit(index: LogIndex, commit: LogIndex)
     /// The leader knows that this member had entries durably, but they are missing. Entries were lost: stop this
     /// member.
     case commitBeyondLog(commit: LogIndex, lastIndex: LogIndex)
     /// This member is not part of the snapshot's membership.
     case notInSnapshot
-
-    /// Whether the error proves that a member, this one or another, broke one of Raft's guarantees. Continuing
-    /// could spread the damage.
-    package var isFatal: Bool {
-        switch self {
-        case .secondLeader, .conflictBelowCommit, .commitBeyondLog: true
-        case .misaddressed, .unknownPeer, .malformed, .notInSnapshot: false
-        }
-    }
 }
 
 /// Why nothing was proposed. The log is unchanged, so it is safe to try again.

@@ -21,6 +21,9 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// leader ignore candidates (thesis 4.2.3, 6.2).
     package var checkQuorum: Bool = true
 
+    /// The payload of the entry with which a leader begins its term.
+    package var firstEntry: [UInt8] = []
+
     /// Payload bytes in one append message. A larger single entry is still sent.
     package var maxEntriesBytesPerMessage: Int = 1 << 20
 

@@ -163,7 +163,7 @@ extension RaftCore {
             progress[position].reset(next: log.lastIndex + 1)
         }
         // This entry commits the entries of earlier terms (thesis 3.6.2). Reads and membership changes wait for it.
-        log.append(term: term, kind: .normal, data: [])
+        log.append(term: term, kind: .normal, data: configuration.firstEntry)
         updateOwnProgress()
         outbox.isReplicationDue = true
         leaveJointIfDue()

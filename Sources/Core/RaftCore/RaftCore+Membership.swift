@@ -85,7 +85,7 @@ extension RaftCore {
         return log.lastIndex
     }
 
-    private mutating func adopt(_ new: ConfState) {
+    mutating func adopt(_ new: ConfState) {
         if role == .leader { reportLeaving(new) }
         confState = new
         rebuildProgress()
@@ -113,6 +113,9 @@ extension RaftCore {
             if !members.contains(progress[position].id) { sendCommit(at: position) }
         }
     }
+
+    /// Whether the log holds a membership change that has not taken effect here.
+    package var hasUnappliedChange: Bool { !unappliedConfigChanges.isEmpty }
 
     /// Whether this leader knows that a member has an entry, and has not halted.
     package func hasReplicated(_ index: LogIndex, to member: NodeID) -> Bool {

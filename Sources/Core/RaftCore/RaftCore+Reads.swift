@@ -54,10 +54,12 @@ extension RaftCore {
     }
 
     /// Handles the leader's response. It also covers all earlier requests.
-    mutating func handleReadResponse(id response: UInt64, index: LogIndex) {
+    mutating func handleReadResponse(id response: UInt64, index: LogIndex) throws(StepError) {
         guard role == .follower,
             let position = reads.forwarded.firstIndex(where: { $0.id == response })
         else { return }
+        // A read index is an entry of the leader's term. If this member has committed another one, its data is not the leader's.
+        try checkAgreesWithCommitted(index: index, term: term)
         for answered in reads.forwarded[...position] {
             for context in answered.contexts {
                 reads.contexts.remove(context)

@@ -1,6 +1,9 @@
 // A member whose state machine is damaged. Its log is intact, so it still stores entries and votes: the cluster keeps
 // its quorum, and nothing that the member has acknowledged is lost. It applies nothing until a snapshot has replaced its
 // state.
+//
+// It may have the only log with the newest entries, so it must be able to win an election. For that it follows the committed
+// membership changes, ahead of its state. The snapshot takes it back to the membership of the new state.
 
 extension RaftCore {
     /// A halted member waits this many election timeouts longer than the others before it campaigns. It must campaign in
@@ -13,6 +16,21 @@ extension RaftCore {
         isHalted = true
         deliveredIndex = appliedIndex
         postponedCampaign = nil
+    }
+
+    /// The next committed membership change that keeps this halted member from campaigning; nil if there is none.
+    package var changeWhileHalted: Entry? {
+        guard isHalted, pendingInstall == nil, leader == nil, !confState.voters.isEmpty,
+            let index = unappliedConfigChanges.first, index <= min(commitIndex, log.stableIndex)
+        else { return nil }
+        return log.entry(at: index)
+    }
+
+    /// Lets `changeWhileHalted` take effect. As for `applyConfigChange(_:at:)`, nil stands for a rejected change.
+    package mutating func adoptWhileHalted(_ change: ConfigChange?) {
+        precondition(changeWhileHalted != nil, "no change is due among \(unappliedConfigChanges), halted \(isHalted)")
+        unappliedConfigChanges.removeFirst()
+        if let change, let result = try? confState.applying(change) { adopt(result) }
     }
 
     /// Records on the leader whether a member is halted. Leadership is not handed over to such a member.
@@ -37,7 +55,11 @@ extension RaftCore {
         raiseCommit(to: snapshot.index)
         pendingInstall = snapshot
         confState = snapshot.confState
-        unappliedConfigChanges.removeAll { $0 <= snapshot.index }
+        unappliedConfigChanges = []
+        for index in stride(from: snapshot.index + 1, through: log.lastIndex, by: 1)
+        where log.entry(at: index)?.kind == .configChange {
+            unappliedConfigChanges.append(index)
+        }
         rebuildProgress()
     }
 }

@@ -146,9 +146,10 @@ extension RaftCore {
     /// Appends the leader's entries, or responds with the highest index at which the logs can match.
     mutating func acceptAppend(_ request: Message.AppendRequest) throws(StepError) {
         guard let leader else { return }
+        try checkAgreesWithCommitted(index: request.previousIndex, term: request.previousTerm)
         if request.previousIndex < commitIndex {
             // This is an old message. Committed entries must match those of every leader.
-            try checkAgreesWithCommitted(request)
+            for entry in request.entries { try checkAgreesWithCommitted(index: entry.index, term: entry.term) }
             return respond(.accepted(match: commitIndex), to: leader)
         }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
@@ -180,17 +181,12 @@ extension RaftCore {
         if round > 0 { sendNow(.heartbeatResponse(round: round), to: leader, term: term) }
     }
 
-    private func checkAgreesWithCommitted(
-        _ request: Message.AppendRequest
-    ) throws(StepError) {
-        if let term = log.term(at: request.previousIndex), term != request.previousTerm {
-            throw .conflictBelowCommit(index: request.previousIndex, commit: commitIndex)
-        }
-        for entry in request.entries.prefix(while: { $0.index <= commitIndex }) {
-            if let term = log.term(at: entry.index), term != entry.term {
-                throw .conflictBelowCommit(index: entry.index, commit: commitIndex)
-            }
-        }
+    /// Checks that an entry of the leader's log agrees with the committed entries. Terms never decrease along a log, so
+    /// this also finds a conflict with entries that have been compacted.
+    func checkAgreesWithCommitted(index: LogIndex, term: Term) throws(StepError) {
+        guard index <= commitIndex else { return }
+        let agrees = log.term(at: index).map { $0 == term } ?? (term <= log.snapshotTerm)
+        guard agrees else { throw .conflictBelowCommit(index: index, commit: commitIndex) }
     }
 
     /// Appends the entries that the log lacks and replaces a conflicting suffix.

@@ -46,6 +46,7 @@ extension RaftCore {
     /// Accepts the leader's snapshot, unless the log already has all of its entries.
     mutating func acceptSnapshot(_ snapshot: SnapshotMetadata) throws(StepError) {
         guard let leader else { return }
+        try checkAgreesWithCommitted(index: snapshot.index, term: snapshot.term)
         if repairs(snapshot) {
             beginRepair(with: snapshot)
             return respond(.accepted(match: snapshot.index), to: leader)

@@ -39,8 +39,8 @@
 //     `restore(lostTerm:hasTornTail:)`, also in all later runs.
 // 10. A removed member keeps running and responding to vote requests for some election timeouts after it has applied
 //     its removal. Members that have not applied it yet may still need its vote.
-// 11. Authenticate peers and check that they belong to this cluster before stepping their messages. On a
-//     `StepError` that `isFatal` stop the process; otherwise drop the message.
+// 11. Authenticate peers and check that they belong to this cluster before stepping their messages. After a
+//     `StepError` drop the message. Some of them prove that a member has lost its data; each case says what to do.
 // 12. If the leader changes, a proposal may or may not be committed. Never propose it again unless the state
 //     machine recognises duplicates.
 
@@ -66,7 +66,7 @@ package struct RaftCore: Sendable {
     var deliveredIndex: LogIndex
     package internal(set) var role: Role = .follower
     package internal(set) var leader: NodeID?
-    /// The membership at the applied index.
+    /// The membership at the applied index. A halted member may know a later one (RaftCore+Repair.swift).
     package internal(set) var confState: ConfState
     /// Membership changes in the log after the applied index, ascending. Usually empty.
     var unappliedConfigChanges: Deque<LogIndex> = []
@@ -204,7 +204,7 @@ package struct RaftCore: Sendable {
         case .readRequest(let id):
             try handleReadRequest(id: id, from: from)
         case .readResponse(let id, let index):
-            handleReadResponse(id: id, index: index)
+            try handleReadResponse(id: id, index: index)
         case .newerTerm:
             break
         }

@@ -9,6 +9,8 @@ extension Replica {
     func apply(_ entries: [Entry], now: UInt64) {
         let time = leaseClock.read(now)
         let revokedBefore = statistics.leasesRevoked
+        let termBefore = machine.appliedTerm
+        let wasPending = machine.history.isPending
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
         effects.responses.reserveCapacity(effects.responses.count + entries.count)
         var position = 0
@@ -26,19 +28,18 @@ extension Replica {
         guard count > 0 else { return }
         let last = entries[count - 1]
         raft.applied(to: last.index)
+        if machine.appliedTerm != termBefore || machine.history.isPending != wasPending { announceHistory() }
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
         // for followers, and Raft knows how many.
         raft.compactLog(through: last.index)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             hasAppliedInTerm = true
-            // If there are other voters, another leader may have renewed leases until a moment ago.
-            let extend = raft.confState.voters.count > 1 ? configuration.electionNanoseconds / 1_000_000 : 0
-            machine.promote(now: time, extendMilliseconds: Int64(clamping: extend))
+            takeOverLeases(now)
             changes.isDue = true
             publish(now)
-            // A new cluster opens its port only once it has a version, so this must not wait for a tick.
-            proposeClusterVersion(now)
+            // A new cluster opens its port only once its history has an id, so this must not wait for a tick.
+            recordHistory(now)
         }
         // Revocations were applied, so there is room for the next ones.
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }
@@ -47,6 +48,10 @@ extension Replica {
     /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
     ///   another effect on the other members.
     private func apply(_ entry: Entry, _ time: LeaseTime, _ now: UInt64) -> Bool {
+        precondition(!isRepairing && installing == nil, "entry \(entry.index) is applied to a state that awaits a snapshot")
+        precondition(
+            entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
+            "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")
         if entry.term > waiting.appliedTerm { laterTermApplied(entry.term) }
         switch entry.kind {
         case .normal:
@@ -55,7 +60,7 @@ extension Replica {
                 index: entry.index, term: entry.term, data: entry.data, now: time)
             if machine.hasReadDamage, !isSoleVoter { return false }
             if machine.hasFailedOnDamage { failedOnDamage(entry) }
-            if entry.index == integrity.hashRequest?.index { reportRunningHash(now) }
+            if entry.index == hashReporter.awaitedIndex { reportHash() }
             let queued = takeProposal(entry)
             if entry.data.isEmpty { return true }
             note(result)
@@ -65,7 +70,7 @@ extension Replica {
                     index: entry.index, term: entry.term, kind: Command.kind(of: entry.data), result: result))
         case .configChange:
             applyChange(entry)
-            if entry.index == integrity.hashRequest?.index { reportRunningHash(now) }
+            if entry.index == hashReporter.awaitedIndex { reportHash() }
         }
         return true
     }
@@ -112,10 +117,10 @@ extension Replica {
         if case .imported(let more) = result.effect { bytes += more }
         backend.applied(bytes: bytes)
         switch result.effect {
-        case .compactionStarted(let revision, _):
+        case .compactionStarted: backend.isCompacting = true
+        case .revisionRaised:
             backend.isCompacting = true
-            // The hash reads the whole database, and is only compared with those of other members.
-            if machine.members.count > 1 { effects.hashCompaction = revision }
+            effects.restoredRevision = machine.store.currentRevision
         case .leaseGranted: statistics.leasesGranted &+= 1
         case .leaseRevoked(_, let expired, _):
             statistics.leasesRevoked &+= 1
@@ -132,32 +137,28 @@ extension Replica {
     /// Applies a membership change. It takes effect in Raft and in the published membership together, or in
     /// neither.
     private func applyChange(_ entry: Entry) {
-        let change = try? ConfigChange(decoding: entry.data)
-        let tag = change.flatMap { EntryTag($0.context) }
-        let list = change.flatMap { ChangeList(decoding: $0.context.dropFirst(EntryTag.size)) }
-        // The Raft part and the member list of an entry must describe the same changes.
-        let isSound = change.map { $0.isLeaveJoint ? list == nil : list?.steps == $0.changes } ?? false
-        let result = machine.applyMembership(
-            isSound ? list?.changes ?? [] : [], index: entry.index, term: entry.term)
-        let isInForce = isSound && result.error == nil
-        let confState = raft.applyConfigChange(isInForce ? change : nil, at: entry.index)
+        let logged = LoggedChange(entry)
+        let listed = logged.change == nil ? [] : logged.list?.changes ?? []
+        let result = machine.applyMembership(listed, index: entry.index, term: entry.term)
+        let isInForce = logged.change != nil && result.error == nil
+        let confState = raft.applyConfigChange(isInForce ? logged.change : nil, at: entry.index)
         machine.confState = confState.encoded()
         // The next queued change may be proposed.
         changes.isDue = true
         backend.applied(bytes: 0)
         _ = takeOwn(entry)
         if isInForce { membershipChanged() }
-        if list != nil {
+        if logged.list != nil {
             effects.applied.append(
                 AppliedEntry(index: entry.index, term: entry.term, result: result))
         }
         var requester: (any ResponseWaiter)?
-        if let tag, tag.run == run, case .changes(_, let waiter)? = waiting.take(tag.number)?.kind {
+        if let tag = logged.tag, tag.run == run, case .changes(_, let waiter)? = waiting.take(tag.number)?.kind {
             requester = waiter
         }
-        if isInForce, let list {
+        if isInForce, let list = logged.list {
             let client = requester?.requester.map(Requester.client) ?? .remoteClient
-            report(list.changes, by: tag == .managed ? .automatic : client)
+            report(list.changes, by: logged.tag == .managed ? .automatic : client)
         }
         guard let waiter = requester else { return }
         if let error = result.error {
@@ -172,10 +173,13 @@ extension Replica {
     func membershipChanged() {
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        handshakes.peerInfo.membershipIndex = machine.appliedIndex
-        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
+        let summary = machine.historySummary
+        announce {
+            $0.membershipIndex = summary?.appliedIndex ?? 0
+            $0.history = summary
+        }
         saveMembership()
-        snapshotRetries.keep(machine.members.map(\.id))
+        outgoingSnapshots.membersChanged(to: machine.members.map(\.id))
         if hasLeft, removedAt == nil { removedAt = lastTick }
     }
 }

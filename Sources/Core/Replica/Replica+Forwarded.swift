@@ -38,10 +38,13 @@ extension Replica {
         for (position, entry) in entries.enumerated() {
             let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
             guard EntryTag(command: entry) == tag else {
-                effects.complaint =
-                    "member \(String(request.from, radix: 16)) forwarded a command with a wrong tag"
+                effects.warnings.append("member \(String(request.from, radix: 16)) forwarded a command with a wrong tag")
                 return respond(to: request, count: count, .rejected(.requestTooLarge))
             }
+        }
+        // The sender proposes them again, and finds the obstacle itself once it knows as much as this leader.
+        guard entries.allSatisfy({ obstacle(to: $0, isForwarded: true) == nil }) else {
+            return respond(to: request, count: count, .rejected(.leaderChanged))
         }
         guard backend.pendingBytes <= configuration.maxPendingBytes else {
             return respond(to: request, count: count, .rejected(.tooManyRequests))

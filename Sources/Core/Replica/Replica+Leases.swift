@@ -9,9 +9,17 @@ extension Replica {
     /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.
     private static let leasePauseNanoseconds: UInt64 = 50_000_000
 
-    /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer.
+    /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer, and only a
+    /// member that serves clients gets their renewals.
     private var tendsLeases: Bool {
-        raft.role == .leader && hasAppliedInTerm && raft.transferTarget == nil
+        raft.role == .leader && hasAppliedInTerm && raft.transferTarget == nil && serving == .yes
+    }
+
+    /// Starts to count the time of all leases on this leader.
+    func takeOverLeases(_ now: UInt64) {
+        // If there are other voters, another leader may have renewed leases until a moment ago.
+        let extend = raft.confState.voters.count > 1 ? configuration.electionNanoseconds / 1_000_000 : 0
+        machine.promote(now: leaseClock.read(now), extendMilliseconds: Int64(clamping: extend))
     }
 
     /// Does the lease work that is due and schedules the next turn.

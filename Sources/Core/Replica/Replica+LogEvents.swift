@@ -15,6 +15,8 @@ extension Replica {
             .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
             .usersImported, .importEnded:
             break
+        case .revisionRaised:
+            effects.logEvents.append(.note(.info, "the restored cluster continues at revision \(machine.store.currentRevision)"))
         case .pluginsProposed(let activation):
             effects.logEvents.append(.pluginsProposed(set: activation.set, by: requester(of: entry, waiter)))
         case .pluginsDecided(let activation):

@@ -4,35 +4,16 @@
 import MoonraftRaftCore
 import MoonraftStateMachine
 
-/// Why a member serves no clients although it works.
-package enum ClientHold: UInt8, Sendable {
-    /// A new cluster has too few members. The loss of one disk would lose its first writes, and leave no trace.
-    case forming = 1
-    /// The cluster waits for its data from etcd.
-    case migration
-    /// Another cluster counts this sole voter as one of its members.
-    case claimed
-}
-
 extension Replica {
     /// A process repeats its request at least every few seconds. In election timeouts.
     private static let requestLifetime: UInt64 = 5
     /// How long a silent learner keeps others from joining, in election timeouts.
     private static let learnerPatience: UInt64 = 20
 
-    /// Nil while clients are served.
-    package var clientHold: ClientHold? {
-        if isClaimed { return .claimed }
-        if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .migration }
-        guard let wanted = management.wanted, raft.confState.voters.count <= wanted.size / 2 else { return nil }
-        return machine.isUnused ? .forming : nil
-    }
-
     func want(_ wanted: WantedMembers?) {
         management.wanted = wanted
         management.requests = [:]
-        handshakes.peerInfo.wanted = wanted?.summary ?? WantedMembers.Summary()
-        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
+        announce { $0.wanted = wanted?.summary ?? WantedMembers.Summary() }
     }
 
     /// The process asks every member, so a follower need not forward the request.
@@ -43,11 +24,15 @@ extension Replica {
         management.requests[position] = (request, now)
     }
 
+    /// Runs at each tick. Moves the mark that a member must have reached to count as caught up.
+    func markProgress(_ now: UInt64) {
+        if now &- management.mark.at >= configuration.electionNanoseconds { management.mark = (raft.commitIndex, now) }
+    }
+
     /// Runs at each tick of a leader.
     func manageMembers(_ now: UInt64) {
         guard let wanted = management.wanted else { return }
         let election = configuration.electionNanoseconds
-        if now &- management.mark.at >= election { management.mark = (raft.commitIndex, now) }
         management.requests = management.requests.filter {
             now &- $0.value.at < Self.requestLifetime &* election && !machine.isRemoved($0.value.request.id)
         }
@@ -57,36 +42,42 @@ extension Replica {
             if learner.isReachable || management.learner?.id != learner.id { management.learner = (learner.id, now) }
             plan.isLearnerStalled = now &- (management.learner?.at ?? now) > Self.learnerPatience &* election
         }
+        plan.doMembersDiffer = machine.hasCorruptAlarm
+        if !plan.wantsToShrink { hashComparison.forgetVerification() }
         // A new leader has not heard from every member that is up.
         guard isSoleVoter || now &- management.roleChangedAt >= election,
-            changes.isEmpty, raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep
+            changes.isEmpty, raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep,
+            mayProposeChange
         else { return }
         if let done = perform(step) { effects.logEvents.append(.note(.info, "managed membership: \(done)")) }
     }
 
     private func observe(_ member: Member) -> MembershipPlan.Observed {
-        let reported = member.id == raft.id ? handshakes.peerInfo : handshakes.reported[member.id] ?? PeerInfo()
+        let reported = member.id == raft.id ? peerInfo : participation.info(of: member.id) ?? PeerInfo()
         return MembershipPlan.Observed(
             member: member, isReachable: isReachable(member.id),
             isCaughtUp: raft.hasReplicated(management.mark.index, to: member.id), isStopping: reported.isStopping,
-            wanted: reported.wanted)
+            wanted: reported.wanted, isVerified: hashComparison.verified.contains(member.id))
     }
 
-    /// - Returns: what was begun, for the log; nil if Raft is not ready for it.
+    /// - Returns: what was begun, for the log; nil if there is nothing to report yet.
     private func perform(_ step: MembershipPlan.Step) -> String? {
         switch step {
         case .add(let request):
             let member = Member(id: request.id, name: "", peerURLs: request.peerURLs, clientURLs: [], isLearner: true)
             return propose(.add(member), "adding \(request.peerURLs.joined(separator: ",")) as a learner")
-        case .promote(let id): return propose(.promote(id), "promoting \(describe(id)), which has caught up")
-        case .remove(let id, .lostData): return propose(.remove(id), "replacing \(describe(id)), which lost its data")
+        case .promote(let id): return propose(.promote(id), "promoting \(view.describe(id)), which has caught up")
+        case .remove(let id, .lostData): return propose(.remove(id), "replacing \(view.describe(id)), which lost its data")
         case .remove(let id, .stalled):
-            return propose(.remove(id), "removing \(describe(id)), a learner that is silent while others wait")
+            return propose(.remove(id), "removing \(view.describe(id)), a learner that is silent while others wait")
         case .remove(let id, .unwanted(let size)):
-            return propose(.remove(id), "removing \(describe(id)), which is not among the \(size) wanted members")
+            return propose(.remove(id), "removing \(view.describe(id)), which is not among the \(size) wanted members")
+        case .verify:
+            hashComparison.requestVerification()
+            return nil
         case .handOver(let target):
             guard (try? raft.transferLeadership(to: target)) != nil else { return nil }
-            return "transferring leadership to \(describe(target)), because this member is not wanted"
+            return "transferring leadership to \(view.describe(target)), because this member is not wanted"
         }
     }
 
@@ -103,8 +94,7 @@ extension Replica {
     func announceStop(_ now: UInt64) {
         guard management.stopAnnouncedAt == nil else { return }
         management.stopAnnouncedAt = now
-        handshakes.peerInfo.isStopping = true
-        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
+        announce { $0.isStopping = true }
     }
 
     /// Whether a member that has announced its stop is no longer needed: the others keep the quorum without it, all of
@@ -116,7 +106,7 @@ extension Replica {
         guard voters.contains(raft.id), voters.count > 1 else { return true }
         guard lastTick >= announced &+ 2 &* configuration.tickNanoseconds else { return false }
         let connected = voters.filter { $0 != raft.id && !unreachable.contains($0) }
-        let staying = connected.count { handshakes.reported[$0]?.isStopping != true }
+        let staying = connected.count { participation.info(of: $0)?.isStopping != true }
         return staying > voters.count / 2 || staying == 0 || connected.count < voters.count / 2
     }
 }

@@ -10,7 +10,7 @@ extension Replica {
     func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: UInt64) {
         let list = ChangeList(changes)
         // A new member could not get a snapshot of damaged data.
-        guard let encoded = list.encoded, !integrity.isUnrepairable else {
+        guard let encoded = list.encoded, !health.isUnrepairable, serving.level != .nothing else {
             return respond(requester, .rejected(.unhealthyCluster))
         }
         if raft.role == .leader {
@@ -29,7 +29,7 @@ extension Replica {
     /// Proposes queued changes until one of them has to wait.
     func proposeChanges() {
         changes.isDue = false
-        guard raft.role == .leader, hasAppliedInTerm else { return }
+        guard mayProposeChange else { return }
         while let next = changes.first {
             if let error = rejection(of: next.list) {
                 changes.removeFirst()
@@ -39,6 +39,15 @@ extension Replica {
             guard propose(next) else { return }
             changes.removeFirst()
         }
+    }
+
+    /// Whether this leader knows the members against which a change will be applied. Its own check of the change is then
+    /// final, which a halted member relies on.
+    var mayProposeChange: Bool {
+        raft.role == .leader && hasAppliedInTerm
+            && !stride(from: raft.appliedIndex + 1, through: raft.lastIndex, by: 1).contains { index in
+                raft.log.entry(at: index).map { $0.kind == .normal && Command.kind(of: $0.data) == .memberURLs } == true
+            }
     }
 
     /// - Returns: false when the change has to wait.

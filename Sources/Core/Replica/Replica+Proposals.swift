@@ -17,12 +17,8 @@ import MoonraftStateMachine
 extension Replica {
     /// Proposes or forwards the commands of this turn.
     func propose(now: UInt64) {
-        var batch = proposals
+        let batch = admitted(proposals)
         proposals.removeAll(keepingCapacity: true)
-        if batch.contains(where: { !isKnownToAll($0.proposal.entry) }) {
-            reject(batch.filter { !isKnownToAll($0.proposal.entry) }, .notCapable)
-            batch.removeAll { !isKnownToAll($0.proposal.entry) }
-        }
         guard pendingRequests < configuration.maxPendingProposals,
             backend.pendingBytes <= configuration.maxPendingBytes
         else {
@@ -32,12 +28,31 @@ extension Replica {
             let space = findSpace(for: batch.lazy.map(\.proposal.entry), now: now)
             for position in space.postponed { waiting.parked.append(.proposal(batch[position])) }
             if !space.postponed.isEmpty { waiting.rejection = (term: raft.term, until: nextTick) }
-            let admitted = space.admitted(of: batch)
-            if !admitted.isEmpty, proposeHere(admitted) { quotaLedger.charge(space.cost, through: raft.lastIndex) }
+            let fitting = space.admitted(of: batch)
+            if !fitting.isEmpty, proposeHere(fitting) { quotaLedger.charge(space.cost, through: raft.lastIndex) }
         } else if let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) {
             forward(batch, to: leader)
         } else {
             for proposal in batch { waiting.parked.append(.proposal(proposal)) }
+        }
+    }
+
+    /// Why a command may not enter the log; nil if it may. Every command passes here: those of clients, of plugins, of the
+    /// core and of other members.
+    ///
+    /// - Parameter isForwarded: the sender has checked that all members support it, and may know them better.
+    func obstacle(to entry: [UInt8], isForwarded: Bool = false) -> NodeError? {
+        guard serving.admits(entry) else { return .stopped }
+        return isForwarded || isKnownToAll(Command.knowledge(for: entry)) ? nil : .notCapable
+    }
+
+    /// Rejects the commands that have an obstacle, and returns the others.
+    private func admitted(_ batch: [QueuedProposal]) -> [QueuedProposal] {
+        guard batch.contains(where: { obstacle(to: $0.proposal.entry) != nil }) else { return batch }
+        return batch.filter { queued in
+            guard let error = obstacle(to: queued.proposal.entry) else { return true }
+            reject([queued], error)
+            return false
         }
     }
 
@@ -49,7 +64,7 @@ extension Replica {
             if let waiter { respond(waiter, .rejected(.leaderChanged)) }
             return
         }
-        proposeHere([QueuedProposal(proposal: proposal, since: now)])
+        proposeHere(admitted([QueuedProposal(proposal: proposal, since: now)]))
     }
 
     /// Appends commands of the core that have no waiter.
@@ -58,13 +73,14 @@ extension Replica {
     @discardableResult
     func proposeOwn(_ entries: [[UInt8]], now: UInt64) -> Bool {
         guard raft.role == .leader else { return false }
-        return proposeHere(
-            entries.map { QueuedProposal(proposal: Proposal(entry: $0, waiter: nil), since: now) })
+        let batch = admitted(entries.map { QueuedProposal(proposal: Proposal(entry: $0, waiter: nil), since: now) })
+        return proposeHere(batch) && batch.count == entries.count
     }
 
     /// - Returns: whether all commands are in the log now.
     @discardableResult
     private func proposeHere(_ batch: [QueuedProposal]) -> Bool {
+        if batch.isEmpty { return true }
         do throws(ProposalError) {
             let range = try raft.propose(batch.map(\.proposal.entry))
             // Older proposals at these indexes wait for entries that this log has lost. Another member's log may

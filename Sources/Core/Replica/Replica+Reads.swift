@@ -77,7 +77,7 @@ extension Replica {
         waitingReads.removeAll { $0.index <= applied }
         for state in ready {
             guard let batch = waiting.takeConfirming(state.context) else { continue }
-            if let oldest = batch.first { snapshotThrottle.observe(nanoseconds: now &- oldest.since) }
+            if let oldest = batch.first { outgoingSnapshots.observe(nanoseconds: now &- oldest.since) }
             for item in batch {
                 switch item.kind {
                 case .read(let waiter): respond(waiter, .readReady(term: raft.term))

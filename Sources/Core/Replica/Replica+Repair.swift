@@ -11,27 +11,27 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Whether this member waits for a good copy of the database. It must not serve clients meanwhile.
-    package var isRepairing: Bool { integrity.repair != nil }
+    package var isRepairing: Bool { health.isRepairing }
 
     /// Whether the database is damaged, with or without a repair.
-    package var isDamaged: Bool { isRepairing || integrity.isUnrepairable }
-
-    /// Whether all members can read a database with checksums.
-    package var allSupportRepairs: Bool { integrity.isSupportedByAll }
+    package var isDamaged: Bool { health.isDamaged }
 
     func supportsRepairs(_ id: NodeID) -> Bool { newestCommand(of: id) >= Command.Kind.repairs }
 
     /// Runs at each tick.
-    func tendIntegrity(_ now: UInt64) {
-        integrity.isSupportedByAll = machine.appliedIndex > 0 && machine.members.allSatisfy { supportsRepairs($0.id) }
+    func checkIntegrity(_ now: UInt64) {
+        allSupportRepairs = machine.appliedIndex > 0 && machine.members.allSatisfy { supportsRepairs($0.id) }
         noticeDamagedRecords(now)
         forgetRepairedPeers(now)
-        if let own = integrity.ownHash.take() {
-            take(IntegrityMessage(from: raft.id, to: raft.id, body: own), now: now)
-        }
-        guard isRepairing else { return requestHashes(now) }
+        compareHashes(now)
+        let isDamaged = isDamaged
+        announce { $0.isDamaged = isDamaged }
+        guard isRepairing else { return }
+        followMembershipWhileHalted()
         seekRepair(now)
-        reportLongRepair(now)
+        if installing == nil, let duration = health.takeOverdueReport(now: now) {
+            effects.logEvents.append(.repairWaits(since: duration, leader: raft.leader.map(name), isLeader: role == .leader))
+        }
     }
 
     // MARK: The damaged member
@@ -45,7 +45,7 @@ extension Replica {
     func found(_ damage: Damage, now: UInt64) {
         if case .failedCommit = damage { backend.committed() }
         // A file that is being replaced no longer matters.
-        if case .loading? = installing?.stage { return }
+        if installing?.isLoading == true { return }
         if isRepairing { return }
         guard isSoleVoter else {
             report(damage, isRepairable: true)
@@ -53,14 +53,14 @@ extension Replica {
         }
         if case .failedCommit(let reason) = damage { return effects.fatal = reason }
         report(damage, isRepairable: false)
-        integrity.isUnrepairable = true
+        health.markUnrepairable()
     }
 
     /// Handles an entry that has changed nothing on a sole voter, because its outcome depends on a damaged record.
     func failedOnDamage(_ entry: Entry) {
         // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
         backend.nextCommit = 0
-        guard entry.index <= integrity.lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
+        guard entry.index <= lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
             been acknowledged. Restore a backup, or start once with --force-new-cluster to skip it; see "A damaged \
@@ -69,46 +69,46 @@ extension Replica {
     }
 
     /// The scrub has read the whole file without finding damage. On a sole voter, a compaction may have deleted it.
-    func foundNoDamage() {
-        guard integrity.isUnrepairable else { return }
-        integrity.isUnrepairable = false
-        integrity.reportedRecords = []
+    func foundNoDamage(_ now: UInt64) {
+        guard health.isUnrepairable, !isRepairing else { return }
+        health.markIntact(now: now)
         effects.logEvents.append(.damageGone)
     }
 
     private func report(_ damage: Damage, isRepairable: Bool) {
         switch damage {
         case .records(let revisions):
-            let room = Integrity.maxReportedRecords - integrity.reportedRecords.count
-            let new = revisions.filter { !integrity.reportedRecords.contains($0) }.prefix(room)
+            let new = health.unreported(revisions)
             if new.isEmpty { return }
-            integrity.reportedRecords.formUnion(new)
             let keys = machine.store.keys(at: Set(new))
             for revision in new {
                 effects.logEvents.append(
                     .recordDamaged(revision: revision.main, key: keys[revision], isRepairable: isRepairable))
             }
         case .file(let reason), .failedCommit(let reason):
-            if integrity.isUnrepairable { return }
+            if health.isUnrepairable { return }
             effects.logEvents.append(.databaseDamaged(reason: reason, isRepairable: isRepairable))
         }
         statistics.damageFindings &+= 1
     }
 
     private func halt(_ now: UInt64) {
-        integrity.repair = Integrity.Repair(since: now)
-        integrity.hashRequest = nil
-        statistics.repairsStarted &+= 1
+        health.beginRepair(now: now)
+        hashReporter.databaseChanged()
         effects.logEvents.append(.repairStarted)
         raft.halt()
         hasAppliedInTerm = false
         machine.demote()
-        // The hash of a damaged copy must not count for any majority.
-        ownReport = nil
         if defragmentation.underWay != nil { effects.interruptDefragmentation = true }
         // The other members may still apply these requests, as after a stop.
         rejectRequests(.stopped)
         seekRepair(now)
+    }
+
+    /// Lets committed membership changes take effect in Raft, so that this member can win an election. The state machine
+    /// would not reject them: the leader has checked each one against the same members (`mayProposeChange`).
+    private func followMembershipWhileHalted() {
+        while let entry = raft.changeWhileHalted { raft.adoptWhileHalted(LoggedChange(entry).change) }
     }
 
     /// Asks the leader for a snapshot. A leader hands over first.
@@ -117,20 +117,10 @@ extension Replica {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
         }
-        guard let repair = integrity.repair, now >= repair.nextRequest, installing == nil, let leader = raft.leader,
-            supportsRepairs(leader)
-        else { return }
-        integrity.repair?.nextRequest = now &+ configuration.electionNanoseconds
+        guard installing == nil, let leader = raft.leader, supportsRepairs(leader), health.takeRequest(now: now) else { return }
+        // The file of an earlier repair may go only if an intact copy is about to arrive.
+        if participation.info(of: leader)?.isDamaged != true, !machine.hasCorruptAlarm { effects.makeRoomForRepair = true }
         send(.repairRequest(index: raft.appliedIndex), to: leader)
-    }
-
-    private func reportLongRepair(_ now: UInt64) {
-        guard let repair = integrity.repair, installing == nil else { return }
-        let wait = (repair.reportedAt == nil ? 10 : 60) &* configuration.electionNanoseconds
-        guard now &- (repair.reportedAt ?? repair.since) >= wait else { return }
-        integrity.repair?.reportedAt = now
-        effects.logEvents.append(
-            .repairWaits(since: now &- repair.since, leader: raft.leader.map(name), isLeader: role == .leader))
     }
 
     /// A halted member cannot compact its log, so it stops taking entries at the limit for unapplied bytes.
@@ -138,13 +128,10 @@ extension Replica {
 
     /// Runs after each installed snapshot.
     func stateReplaced(_ now: UInt64) {
-        ownReport = nil
-        integrity.hashRequest = nil
-        integrity.reportedRecords = []
-        guard let repair = integrity.repair.take() else { return }
-        integrity.isUnrepairable = false
+        hashReporter.databaseChanged()
+        guard let duration = health.markIntact(now: now) else { return }
         statistics.repairs &+= 1
-        effects.logEvents.append(.repairFinished(revision: machine.store.currentRevision, took: now &- repair.since))
+        effects.logEvents.append(.repairFinished(revision: machine.store.currentRevision, took: duration))
     }
 
     // MARK: Messages
@@ -155,11 +142,9 @@ extension Replica {
 
     func take(_ message: IntegrityMessage, now: UInt64) {
         switch message.body {
-        case .hashRequest(let round, let index, let includesHistory):
-            if message.from == raft.leader { hashRequested((round, index, includesHistory), now: now) }
-        case .historyHash(let round, let hash): compareHistory(of: message.from, round: round, hash: hash, now: now)
-        case .hash(let round, let hash):
-            compareRunningHash(of: message.from, round: round, hash: hash, now: now)
+        case .hashRequest(let request): if message.from == raft.leader { hashRequested(request) }
+        case .hashReport(let report): compare(report, of: message.from, now: now)
+        case .obsolete: break
         case .diverged:
             if message.from == raft.leader { found(.diverged, now: now) }
         case .repairRequest(let index): repair(message.from, from: index, now: now)
@@ -172,13 +157,13 @@ extension Replica {
     private func repair(_ peer: NodeID, from index: LogIndex, now: UInt64) {
         guard raft.role == .leader, let progress = raft.progress.first(where: { $0.id == peer }) else { return }
         raft.report(peer, isHalted: true)
-        integrity.haltedPeers = integrity.haltedPeers.filter { $0.id != peer } + [(peer, now)]
+        repairRequests.received(from: peer, now: now)
         // A snapshot that Raft has asked for repairs the member too.
         if case .snapshot = progress.state { return }
-        guard !isDamaged, hasAppliedInTerm, raft.appliedIndex >= index, now >= integrity.nextRepair[peer] ?? 0 else {
-            return
-        }
-        integrity.nextRepair[peer] = .max
+        // While the members differ, the damaged one may be the only one that is right.
+        guard !isDamaged, !machine.hasCorruptAlarm, hasAppliedInTerm, raft.appliedIndex >= index,
+            repairRequests.beginTransfer(to: peer, now: now)
+        else { return }
         effects.logEvents.append(.repairRequested(name(peer)))
         let metadata = SnapshotMetadata(index: raft.appliedIndex, term: machine.appliedTerm, confState: raft.confState)
         oweSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)), isRepair: true)
@@ -186,17 +171,14 @@ extension Replica {
 
     /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.
     private func forgetRepairedPeers(_ now: UInt64) {
-        for peer in integrity.haltedPeers where now &- peer.at > 2 &* configuration.electionNanoseconds {
-            raft.report(peer.id, isHalted: false)
-            integrity.haltedPeers.removeAll { $0.id == peer.id }
-        }
+        let deadline = now &- min(now, 2 &* configuration.electionNanoseconds)
+        for peer in repairRequests.takeRepaired(silentSince: deadline) { raft.report(peer, isHalted: false) }
     }
 
     /// Ignores the member's requests for a while. After a success they were sent before the snapshot arrived.
     func repairTransferEnded(to peer: NodeID, succeeded: Bool, now: UInt64) {
-        guard integrity.nextRepair[peer] != nil else { return }
         let retry = configuration.repairRetryMilliseconds &* 1_000_000
-        integrity.nextRepair[peer] = now &+ (succeeded ? configuration.tickNanoseconds : retry)
+        repairRequests.transferEnded(to: peer, nextAt: now &+ (succeeded ? configuration.tickNanoseconds : retry))
     }
 
     // MARK: The membership outside the database
@@ -210,14 +192,14 @@ extension Replica {
 
     /// Also runs before the marker of a snapshot is written, so the log never starts after an unsaved change.
     func saveMembership(_ point: SnapshotMetadata) {
-        let saved = integrity.savedMembership
+        let saved = savedMembership
         let members = machine.members.isEmpty ? saved?.members ?? [] : machine.members
         var new: SavedMembership? = SavedMembership(
             index: point.index, term: point.term, confState: point.confState, members: members)
         if point.confState.voters == [raft.id], point.confState.votersOutgoing.isEmpty { new = nil }
         if new == saved { return }
         if let new, let saved, saved.index <= new.index, new.isEquivalent(to: saved) { return }
-        integrity.savedMembership = new
+        savedMembership = new
         effects.handshakes.append(.saveMembership(new))
     }
 }

@@ -24,24 +24,22 @@ extension Replica {
         var request = SnapshotRequest(
             to: message.to, name: name(message.to), entriesBehind: raft.lastIndex &+ 1 &- next, message: message)
         request.readsChecksums = supportsRepairs(message.to)
-        owedSnapshots.append(request)
+        outgoingSnapshots.owe(request)
     }
 
     /// Whether there are snapshots to send and no commit is in progress.
-    var mayCopy: Bool { !owedSnapshots.isEmpty && !backend.isCommitting }
+    var mayCopy: Bool { outgoingSnapshots.isOwing && !backend.isCommitting }
 
     /// Requests the snapshots to send, together with a commit of everything applied.
     func copyWhenReady(now: UInt64) {
         guard installing == nil, !isRepairing, raft.role == .leader else {
-            for request in owedSnapshots { raft.snapshotReported(to: request.to, succeeded: false) }
-            owedSnapshots.removeAll()
+            for request in outgoingSnapshots.takeOwed() { raft.snapshotReported(to: request.to, succeeded: false) }
             return
         }
         // Only one commit at a time. The turn after it completes comes back here.
         guard !backend.isCommitting || effects.commit != nil else { return }
         if effects.commit == nil { commitBackend(now) }
-        effects.snapshots += owedSnapshots
-        owedSnapshots.removeAll()
+        effects.snapshots += outgoingSnapshots.takeOwed()
         paceSnapshots(now)
     }
 
@@ -50,50 +48,41 @@ extension Replica {
     func snapshotSent(to peer: NodeID, succeeded: Bool, reusedBytes: UInt64? = nil, now: UInt64) {
         repairTransferEnded(to: peer, succeeded: succeeded, now: now)
         if succeeded {
-            snapshotRetries.succeeded(peer)
+            outgoingSnapshots.succeeded(to: peer)
             return raft.snapshotReported(to: peer, succeeded: true)
         }
-        snapshotRetries.failed(
-            peer, reusedBytes: reusedBytes, now: now,
-            first: configuration.snapshotRetryMinimumMilliseconds &* 1_000_000,
-            longest: configuration.snapshotRetryMaximumMilliseconds &* 1_000_000)
+        outgoingSnapshots.failed(to: peer, reusedBytes: reusedBytes, now: now)
     }
 
     /// Runs at each tick. Adapts the rate and repeats failed transfers.
-    func tendSnapshots(_ now: UInt64) {
-        if let latency = pace.takeLatency() { snapshotThrottle.observe(nanoseconds: latency) }
-        if let waited = pace.waited(now: now) { snapshotThrottle.observe(nanoseconds: waited) }
-        snapshotThrottle.tick(isTransferring: isSendingSnapshots)
+    func advanceSnapshots(_ now: UInt64) {
+        if let latency = pace.takeLatency() { outgoingSnapshots.observe(nanoseconds: latency) }
+        if let waited = pace.waited(now: now) { outgoingSnapshots.observe(nanoseconds: waited) }
+        outgoingSnapshots.tick(isTransferring: isSendingSnapshots)
         paceSnapshots(now)
-        for peer in snapshotPace.awaited { snapshotRetries.endWait(for: peer) }
-        for peer in snapshotRetries.takeDue(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
+        for peer in outgoingSnapshots.takeDueRetries(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
     }
 
-    private var isSendingSnapshots: Bool { raft.isSendingSnapshots || integrity.nextRepair.values.contains(.max) }
+    private var isSendingSnapshots: Bool { raft.isSendingSnapshots || repairRequests.isTransferring }
 
     private func paceSnapshots(_ now: UInt64) {
-        var next = SnapshotPace()
+        var exempt: (awaited: [NodeID], pressed: [NodeID])?
         if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
             let isStalled = pace.waited(now: now) ?? 0 > configuration.electionNanoseconds
-            next = SnapshotPace(
-                bytesPerSecond: snapshotThrottle.bytesPerSecond,
-                awaited: raft.awaitedSnapshots { !isStalled && !unreachable.contains($0) },
-                pressed: raft.pressedSnapshots)
+            exempt = (raft.awaitedSnapshots { !isStalled && !unreachable.contains($0) }, raft.pressedSnapshots)
         }
-        guard next != snapshotPace else { return }
-        snapshotPace = next
-        effects.snapshotPace = next
+        if let changed = outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }
     }
 
     // MARK: Installing
 
     func snapshotArrived(_ message: Message) {
         guard case .snapshot(let metadata) = message.body else { return }
-        if installing == nil {
+        if installing == nil, !participation.isEvicted, !participation.ignores(message.from) {
             step(message)
             if raft.snapshotBeingInstalled == metadata {
-                installing = Installation(metadata: metadata, stage: raft.installRestartsLog ? .accepted : .marked)
+                installing = Installation(metadata, from: message.from, needsMarker: raft.installRestartsLog)
                 saveMembership(metadata)
                 if defragmentation.underWay != nil { effects.interruptDefragmentation = true }
                 return
@@ -103,30 +92,21 @@ extension Replica {
         if installing?.metadata.index != metadata.index { effects.unusedSnapshot = metadata }
     }
 
-    /// Raft has handed out the batch that carries the marker.
-    func noteMarker(_ snapshot: SnapshotMetadata, _ sequence: UInt64) {
-        precondition(
-            installing?.metadata == snapshot, "a marker for \(snapshot.index) without its snapshot")
-        installing?.stage = .marking(sequence)
-    }
-
     /// Whether the log is durable up to the snapshot, and neither a commit nor a rebuild of the backend's file is in progress.
     var mayInstall: Bool {
-        guard let installing, case .marked = installing.stage, raft.log.stableIndex >= installing.metadata.index else {
-            return false
-        }
+        guard installing?.mayLoad(stableIndex: raft.log.stableIndex) == true else { return false }
         return !backend.isCommitting && defragmentation.underWay == nil
     }
 
     /// Starts the installation when `mayInstall` allows it.
     func installWhenReady() {
         guard let installing, mayInstall else { return }
-        self.installing?.stage = .loading
+        self.installing?.beginLoading()
         effects.install = installing.metadata
     }
 
     func snapshotInstalled(_ snapshot: InstalledSnapshot, now: UInt64) {
-        guard let installing, case .loading = installing.stage else { return }
+        guard let installing, installing.isLoading else { return }
         machine.reset()
         do {
             try machine.restore(
@@ -142,6 +122,8 @@ extension Replica {
         }
         machine.confState = installing.metadata.confState.encoded()
         backend.restarted(at: installing.metadata.index)
+        // Releases before 0.6 do not record it.
+        if machine.origin == 0 { machine.origin = installing.sender }
         raft.installed(snapshot: installing.metadata)
         self.installing = nil
         statistics.snapshotsInstalled &+= 1

@@ -23,26 +23,25 @@ extension Replica {
         lastTick = now
         if pause > configuration.electionNanoseconds { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
-        if handshakes.peerInfo.isWaiting {
-            wait(now)
-        } else {
+        if participation.isWaiting {
+            continueBootstrapWait(now)
+        } else if !participation.isEvicted {
             raft.tick()
             holdFirstElection(now)
         }
-        tendSnapshots(now)
-        tendIntegrity(now)
+        reviewStanding(now)
+        markProgress(now)
+        advanceSnapshots(now)
+        checkIntegrity(now)
         expire(now)
         checkTransfer(now)
         giveUpOverStalledDisk(now)
         noteLag(now)
         reportLogRepair(now)
         publish(now)
-        if raft.leader != nil {
-            leaderFound(now: now)
-            resendReport(now)
-        }
+        if raft.leader != nil { leaderFound(now: now) }
         tendLeases(now: now)
-        if raft.role == .leader, hasAppliedInTerm { runLeaderTimers(now) }
+        if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
         if let removedAt, now &- removedAt > 3 &* configuration.electionNanoseconds {
             effects.isRemoved = true
         }
@@ -139,14 +138,10 @@ extension Replica {
 
     // MARK: Timers
 
-    /// Writes the leader's version to the log unless it is the cluster's already.
-    func proposeClusterVersion(_ now: UInt64) {
-        let version = configuration.clusterVersion
-        if machine.clusterVersion != version, !version.isEmpty { proposeOwn(Command.clusterVersion(version), now: now) }
-    }
-
     private func runLeaderTimers(_ now: UInt64) {
-        proposeClusterVersion(now)
+        recordHistory(now)
+        // A change may have waited for an entry that is applied by now.
+        changes.isDue = true
         if let target = autoCompactor.tick(
             now: now / 1_000_000, currentRevision: machine.store.currentRevision),
             target > machine.store.compactRevision
@@ -177,7 +172,7 @@ extension Replica {
     /// until it is applied.
     func publish(_ now: UInt64) {
         notePublished()
-        guard !isPublished, !isRepairing, raft.leader != nil, now >= publishAt,
+        guard !isPublished, serving.level != .nothing, raft.leader != nil, now >= publishAt,
             let known = machine.member(raft.id)
         else { return }
         publishAt = now &+ configuration.electionNanoseconds

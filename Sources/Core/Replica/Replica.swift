@@ -4,12 +4,10 @@
 // completions, and takes `Effects`: what to persist, send, apply, respond, commit and copy. The node and the simulator
 // run the same code.
 //
-// Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
-// index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Managed, +Snapshots,
-// +Backend (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Timers (everything triggered by time),
-// +Divergence and +Repair (damaged data), +Lag and +LogEvents (reports for the operator). Interface holds the inputs, responses and effects, State
-// the parts of the replica's state, Peers the messages to other members, Managed the rules of managed
-// membership, and Disk what is needed to start.
+// The extensions connect Raft and the state machine with values that hold their own state and return decisions:
+// Participation (whom this member talks to), Integrity (hashes and repairs), Snapshots, Managed (managed membership) and
+// State (requests and timers). Interface holds the inputs, responses and effects, Peers the messages to other members,
+// and Disk what is needed to start.
 
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -49,7 +47,11 @@ package final class Replica {
     /// When each member was last heard from.
     var lastHeard: [(id: NodeID, at: UInt64)] = []
     var transfer: PendingTransfer?
-    var handshakes: Handshakes
+    var participation: Participation
+    /// When this member starts the first election of a new cluster; nil if it does not.
+    var firstElectionAt: UInt64?
+    /// What only an operator can do to make this member serve; nil if there is nothing.
+    package internal(set) var advice: String?
     var management = Management()
     var logRepair: LogRepair?
     /// The leader of the last soft state. Needed to count leader changes as etcd does.
@@ -75,6 +77,7 @@ package final class Replica {
     var persistStarted: [(sequence: UInt64, at: UInt64)] = []
     var pace = CommitPacer()
     var publishAt: UInt64 = 0
+    var nextHistoryProposal: UInt64 = 0
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
     /// The members as last reported to the operator.
@@ -87,19 +90,24 @@ package final class Replica {
 
     // Backend.
     var backend: BackendSchedule
-    var owedSnapshots: [SnapshotRequest] = []
-    var snapshotRetries = SnapshotRetries()
-    var snapshotThrottle = SnapshotThrottle()
-    /// The last reported pace.
-    var snapshotPace = SnapshotPace()
+    var outgoingSnapshots: OutgoingSnapshots
     var installing: Installation?
     var defragmentation = Defragmentation()
-    var divergence: DivergenceCheck
-    var integrity: Integrity
     var activation: ActivationWatch?
-    /// The hash of this member's newest compaction, and when to send it again.
-    var ownReport: (revision: Int64, hash: UInt32)?
-    var reportAt: UInt64 = 0
+
+    // Integrity.
+    var health: DatabaseHealth
+    var repairRequests = RepairRequests()
+    var hashComparison: HashComparison
+    var hashReporter = HashReporter()
+    /// The leader's reports to itself, until the next tick.
+    var ownHashReports: [HashReport] = []
+    /// The entries up to here may have been applied in an earlier run.
+    let lastIndexAtStart: LogIndex
+    /// The last content of the `MembershipStore`.
+    var savedMembership: SavedMembership?
+    /// Whether all members can read a database with checksums. Updated at each tick.
+    package internal(set) var allSupportRepairs = false
 
     // Stop and removal.
     /// When this member's removal was applied.
@@ -121,9 +129,12 @@ package final class Replica {
         var peerInfo = peerInfo
         peerInfo.newestCommand = Command.Kind.newest
         peerInfo.membershipIndex = raft.appliedIndex
+        peerInfo.history = machine.historySummary
+        peerInfo.standing.isUnused = machine.isUnused
+        peerInfo.standing.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
         management.wanted = configuration.wantedMembers
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
-        handshakes = Handshakes(peerInfo: peerInfo, waitingSince: now)
+        participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
         leaseClock = LeaseClock(tickNanoseconds: configuration.tickNanoseconds, now: now)
@@ -132,10 +143,12 @@ package final class Replica {
         backend = BackendSchedule(releasedIndex: machine.appliedIndex)
         // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
         backend.isCompacting = machine.store.compactRevision > 0
-        divergence = DivergenceCheck(limit: configuration.maxComparedCompactions)
-        integrity = Integrity(
-            lastIndexAtStart: raft.lastIndex, savedMembership: savedMembership, runningHashes: divergence,
-            historyHashes: divergence)
+        outgoingSnapshots = OutgoingSnapshots(configuration)
+        health = DatabaseHealth(electionNanoseconds: configuration.electionNanoseconds)
+        hashComparison = HashComparison(configuration, compactRevision: machine.store.compactRevision, now: now)
+        lastIndexAtStart = raft.lastIndex
+        self.savedMembership = savedMembership
+        if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
         effects.removedPeers = departedMembers
         waiting.appliedTerm = machine.appliedTerm
@@ -147,7 +160,9 @@ package final class Replica {
     // MARK: Inputs
 
     /// Starts an election at once. A sole voter need not wait for a timeout.
-    package func campaign() { raft.campaign() }
+    package func campaign() {
+        if !participation.isEvicted { raft.campaign() }
+    }
 
     /// Feeds one input. `now` is monotonic, in nanoseconds.
     package func handle(_ input: ReplicaInput, now: UInt64) {
@@ -169,7 +184,7 @@ package final class Replica {
         case .nextLeases(let limit, let waiter):
             respond(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))
         case .members(let waiter): respond(waiter, .members(machine.members))
-        case .alarms(let waiter): respond(waiter, .alarms(machine.alarms))
+        case .alarms(let waiter): respond(waiter, .alarms(Alarm.onTheWire(machine.alarms)))
         case .changeMembership(let changes, let waiter):
             changeMembership(changes, .local(waiter), since: now)
         case .transferLeadership(let target, let waiter):
@@ -183,7 +198,7 @@ package final class Replica {
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             unreachable.removeAll { $0 == peer }
-            snapshotRetries.endWait(for: peer)
+            outgoingSnapshots.reconnected(peer)
             if peer == raft.leader { leaderFound(now: now) }
         case .unreachable(let peer):
             if !unreachable.contains(peer) { unreachable.append(peer) }
@@ -200,11 +215,9 @@ package final class Replica {
         case .snapshotInterrupted(let peer, let reusedBytes):
             snapshotSent(to: peer, succeeded: false, reusedBytes: reusedBytes, now: now)
         case .defragmented(let outcome): defragmented(outcome)
-        case .compactionHashed(let revision, let hash):
-            compactionHashed(revision, hash, now: now)
-        case .historyHashed(let round, let hash): historyHashed(round: round, hash: hash, now: now)
+        case .historyHashed(let job, let hash): historyHashed(job, hash: hash)
         case .damaged(let damage): found(damage, now: now)
-        case .scrubbed: foundNoDamage()
+        case .scrubbed: foundNoDamage(now)
         case .wantedMembers(let wanted): want(wanted)
         case .joinRequest(let request): take(request, now: now)
         case .announceStop: announceStop(now)
@@ -213,6 +226,7 @@ package final class Replica {
     }
 
     private func receive(_ message: PeerMessage, now: UInt64) {
+        guard !participation.isEvicted, !participation.ignores(message.from) else { return }
         noteHeard(message.from, now)
         switch message {
         case .raft(let message):
@@ -220,15 +234,13 @@ package final class Replica {
             // installation of a file that does not exist.
             if case .snapshot = message.body {
                 statistics.rejectedMessages &+= 1
-                effects.complaint = "member \(String(message.from, radix: 16)) sent a snapshot message without its data"
+                effects.warnings.append("member \(String(message.from, radix: 16)) sent a snapshot message without its data")
                 return
             }
             if case .append = message.body, isHaltedLogFull { return }
             step(message)
         case .request(let request): take(request, now: now)
         case .response(let response): take(response, now: now)
-        case .report(let report):
-            compare(report.from, report.compactRevision, report.hash, now: now)
         case .integrity(let message): take(message, now: now)
         }
     }
@@ -250,22 +262,14 @@ package final class Replica {
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
         } catch {
             statistics.rejectedMessages &+= 1
-            // Messages that a removed member had already sent are normal.
-            if case .unknownPeer(let peer) = error, machine.isRemoved(peer) { return }
-            if error.isFatal {
-                effects.fatal = explanation(of: error, from: message.from)
-            } else {
-                effects.complaint = "message of member \(String(message.from, radix: 16)): \(error)"
-            }
+            stepFailed(error, from: message.from)
         }
     }
 
     private func persisted(_ sequence: UInt64) {
         raft.persisted(through: sequence)
         persistStarted.removeAll { $0.sequence <= sequence }
-        if let installing, case .marking(let marker) = installing.stage, marker <= sequence {
-            self.installing?.stage = .marked
-        }
+        installing?.persisted(through: sequence)
     }
 
     // MARK: Effects
@@ -279,7 +283,7 @@ package final class Replica {
             commit: raft.commitIndex, limit: configuration.quickCommitNanoseconds, now: now)
         if raft.hasReady { takeReady(now: now) }
         if installing != nil { installWhenReady() }
-        if !owedSnapshots.isEmpty { copyWhenReady(now: now) }
+        if outgoingSnapshots.isOwing { copyWhenReady(now: now) }
         if !defragmentation.waiting.isEmpty { defragmentWhenReady(now) }
         // Swap instead of copying: a copy costs a reference count for each array.
         var taken = Effects()
@@ -306,7 +310,10 @@ package final class Replica {
         if let batch = ready.persist {
             persistStarted.append((batch.sequence, now))
             if raft.role == .leader, let last = batch.entries.last { pace.handedOut(last.index, now: now) }
-            if let snapshot = batch.snapshot { noteMarker(snapshot, batch.sequence) }
+            if let snapshot = batch.snapshot {
+                precondition(installing != nil, "a marker for \(snapshot.index) without its snapshot")
+                installing?.markerHandedOut(snapshot, sequence: batch.sequence)
+            }
             effects.persist = batch
         }
         if !ready.committed.isEmpty { apply(ready.committed, now: now) }
@@ -323,9 +330,12 @@ package final class Replica {
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
-        integrity.leaderChanged()
-        snapshotRetries.removeAll()
-        snapshotThrottle = SnapshotThrottle()
+        health.leaderChanged()
+        repairRequests = RepairRequests()
+        hashComparison.leaderChanged()
+        hashReporter.leaderChanged()
+        outgoingSnapshots.leaderChanged()
+        nextHistoryProposal = 0
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         hasAppliedInTerm = false
         machine.demote()
@@ -334,11 +344,8 @@ package final class Replica {
         seenLeader = soft.leader
         pace = CommitPacer()
         management.roleChangedAt = now
-        if soft.role == .leader {
-            divergence.restart()
-        } else {
-            rejectQueuedChanges()
-        }
+        if soft.role != .leader { rejectQueuedChanges() }
+        reviewStanding(now)
         if let transfer, soft.leader == transfer.target {
             respond(transfer.waiter, .leadershipTransferred)
             self.transfer = nil

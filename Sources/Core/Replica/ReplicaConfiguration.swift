@@ -49,8 +49,6 @@ package struct ReplicaConfiguration: Sendable {
     package var maxQueuedChanges = 16
     /// Runs of other members whose request numbers are remembered, to detect repeated requests.
     package var maxKnownRuns = 1024
-    /// Compactions whose hashes the leader remembers for comparison. The same for rounds of running hashes.
-    package var maxComparedCompactions = 10
     /// Time between two comparisons of the members' running hashes, in milliseconds.
     package var hashComparisonMilliseconds: UInt64 = 1_000
     /// Time between two comparisons of the members' histories (`corrupt-check-time`); nil for one in each run.
@@ -78,7 +76,9 @@ package struct ReplicaConfiguration: Sendable {
     package var awaitsMigration = false
     /// An activation of plugins fails when a member that can be reached has not responded after this time.
     package var activationTimeoutMilliseconds: UInt64 = 60_000
-    /// The cluster version that a leader proposes.
+    /// Microseconds since 1970 at the moment when the host's monotonic clock was 0, modulo 2⁶⁴.
+    package var wallClockOffsetMicroseconds: UInt64 = 0
+    /// The cluster version, which a leader writes with the first entry of its term.
     package var clusterVersion = ""
 
     package init() {}

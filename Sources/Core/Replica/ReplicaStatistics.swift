@@ -17,9 +17,8 @@ package struct ReplicaStatistics: Sendable {
     package var leasesRenewed: UInt64 = 0
     /// Peer messages that Raft rejected.
     package var rejectedMessages: UInt64 = 0
-    /// How often this member has found damage in its database, has halted for a repair, and has completed one.
+    /// How often this member has found damage in its database, and has completed a repair.
     package var damageFindings: UInt64 = 0
-    package var repairsStarted: UInt64 = 0
     package var repairs: UInt64 = 0
     /// Running hashes of members that this member has compared as leader.
     package var hashComparisons: UInt64 = 0

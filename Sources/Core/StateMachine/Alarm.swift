@@ -2,18 +2,24 @@
 
 import MoonraftKVCodec
 
-/// etcdserverpb.AlarmType without NONE.
+/// etcdserverpb.AlarmType without NONE, and one type of our own.
 package enum AlarmType: Int32, CaseIterable, Sendable {
     /// The backend is over its quota. Writes that add data are rejected.
     case noSpace = 1
     /// The data of members differ. All writes are rejected.
     case corrupt = 2
+    /// A member has committed entries that the cluster lacks. It serves nobody, so the others go on accepting writes.
+    /// etcd has no such type, and clients see it as CORRUPT.
+    case otherHistory = 3
+
+    /// The type that clients see.
+    package var onTheWire: AlarmType { self == .otherHistory ? .corrupt : self }
 
     /// The name of the enum value on the wire. Status errors contain it.
     package var wireName: String {
         switch self {
         case .noSpace: "NOSPACE"
-        case .corrupt: "CORRUPT"
+        case .corrupt, .otherHistory: "CORRUPT"
         }
     }
 }
@@ -43,6 +49,11 @@ package struct Alarm: Hashable, Comparable, Sendable {
     package func encode(into writer: inout ByteWriter) {
         writer.uint64(1, member)
         writer.int64(2, Int64(type.rawValue))
+    }
+
+    /// These alarms as clients see them, each one once and sorted.
+    package static func onTheWire(_ alarms: [Alarm]) -> [Alarm] {
+        Set(alarms.map { Alarm(member: $0.member, type: $0.type.onTheWire) }).sorted()
     }
 
     /// - Throws: `malformed`.

@@ -10,20 +10,20 @@ extension StateMachine {
     /// Applies AlarmRequest {1 action, 2 memberID, 3 alarm}. As in etcd, activating NONE and clearing an inactive
     /// alarm return an empty list. An unknown action and activating an unknown alarm are `malformed`; etcd has no
     /// check for these.
-    func applyAlarm(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+    func applyAlarm(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin) throws(ApplyError) -> ApplyResult {
         let fields = try NumberFields(body)
         guard let action = AlarmAction(rawValue: Int32(truncatingIfNeeded: fields[1])) else {
             throw .malformed
         }
         let member = UInt64(bitPattern: fields[2])
         let number = Int32(truncatingIfNeeded: fields[3])
-        let type = AlarmType(rawValue: number)
+        let type = AlarmType(rawValue: number).flatMap { origin == .core || $0 == $0.onTheWire ? $0 : nil }
 
         var listed: [Alarm] = []
         var effect = ApplyEffect.none
         switch action {
         case .get:
-            listed = number == 0 ? alarmSet.all : alarmSet.all.filter { $0.type == type }
+            listed = number == 0 ? alarmSet.all : alarmSet.all.filter { $0.type.onTheWire == type }
         case .activate:
             guard let type else {
                 if number == 0 { break }
@@ -37,18 +37,17 @@ extension StateMachine {
                 persistence.alarms.insert(alarm)
                 effect = .alarmChanged(member: member, type: type, active: true)
             }
+            if type == .otherHistory { newestCommand = max(newestCommand, Command.Kind.beginHistory.rawValue) }
             listed = [alarm]
         case .deactivate:
-            guard let type else { break }
-            let alarm = Alarm(member: member, type: type)
-            if alarmSet.remove(alarm) {
+            listed = alarmSet.all.filter { $0.member == member && $0.type.onTheWire == type }
+            for alarm in listed where alarmSet.remove(alarm) {
                 persistence.alarms.insert(alarm)
-                effect = .alarmChanged(member: member, type: type, active: false)
-                listed = [alarm]
+                effect = .alarmChanged(member: member, type: alarm.type, active: false)
             }
         }
         var response = ByteWriter(capacity: 0)
-        for alarm in listed {
+        for alarm in Alarm.onTheWire(listed) {
             response.nested(2) { alarm.encode(into: &$0) }
         }
         return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)

@@ -67,6 +67,8 @@ package enum ApplyEffect: Equatable, Sendable {
     case usersImported
     /// Clients can read the imported data. Watchers and feeds must read the store again.
     case importEnded
+    /// A restored cluster has got its first revision. All earlier ones are compacted.
+    case revisionRaised
     /// A member published itself, or its peer URLs were changed.
     case memberUpdated(id: UInt64)
     case membershipChanged([MembershipChange])

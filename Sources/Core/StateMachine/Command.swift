@@ -51,8 +51,10 @@
 //   30    data imported from etcd (Import/ImportStep.swift)
 //   31    no command. A member that knows this number reads databases with checksums, and takes part in repairs
 //   32    no command. A member that knows this number knows additions, and the authors of plugin sets
+//   33    {1 id, 2 time}: the first leader of a history assigns its id (History/HistoryIdentity.swift). A member that
+//         knows this number also knows the alarm `otherHistory`, and compares hashes with origins
 //
-// The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
+// An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
 // the same one on every member and after every restart. It never stops the process.
 
@@ -106,6 +108,7 @@ package enum Command {
         case pluginVote = 28
         case pluginConclude = 29
         case importData = 30
+        case beginHistory = 33
 
         /// Represents requirements when members report which commands they support. No command has this number.
         package static let requirements: UInt8 = 24
@@ -116,7 +119,7 @@ package enum Command {
         /// Represents the author and the message of a set of plugins, and the packages of its shadows.
         package static let pluginSetDetails = additions
         /// The number of the newest command that this version supports. Members report it to each other.
-        package static var newest: UInt8 { additions }
+        package static var newest: UInt8 { beginHistory.rawValue }
         /// The newest command that all compatible versions support.
         package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }

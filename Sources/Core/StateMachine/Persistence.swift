@@ -28,7 +28,7 @@ extension StateMachine {
         let isUnchanged =
             records == nil && changes.isEmpty && persistence.deletedRevisions.isEmpty
             && appliedIndex == persistence.frozenIndex
-            && confState == persistence.frozenConfState
+            && confState == persistence.frozenConfState && origin == persistence.frozenOrigin
             && store.finishedCompactRevision == persistence.frozenFinishedCompactRevision
         if isUnchanged { return nil }
 
@@ -82,7 +82,7 @@ extension StateMachine {
         return changes
     }
 
-    /// All pairs of `meta`. There are only a few, so every commit writes them.
+    /// The pairs of `meta`. Every commit writes the small ones.
     private func metaChanges() -> [BucketChange] {
         func meta(_ key: String, _ value: [UInt8]) -> BucketChange {
             BucketChange(bucket: .meta, key: [UInt8](key.utf8), value: value)
@@ -113,6 +113,18 @@ extension StateMachine {
         if timers != persistence.frozenTimers {
             changes.append(meta(StateKey.timers, timers.stored))
             persistence.frozenTimers = timers
+        }
+        if history != persistence.frozenHistory {
+            changes.append(meta(StateKey.history, history.stored))
+            persistence.frozenHistory = history
+        }
+        if termStarts != persistence.frozenTermStarts {
+            changes.append(meta(StateKey.termStarts, termStarts.stored))
+            persistence.frozenTermStarts = termStarts
+        }
+        if origin != persistence.frozenOrigin {
+            changes.append(meta(StateKey.origin, StateBytes.bigEndian(origin)))
+            persistence.frozenOrigin = origin
         }
         if store.compactRevision >= 0 {
             changes.append(

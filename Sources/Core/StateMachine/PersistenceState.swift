@@ -15,4 +15,7 @@ struct PersistenceState {
     var frozenConfState: [UInt8] = []
     var frozenFinishedCompactRevision: Int64 = -1
     var frozenImport: ImportState?
+    var frozenHistory = HistoryIdentity()
+    var frozenTermStarts = TermStarts()
+    var frozenOrigin: UInt64 = 0
 }

@@ -13,6 +13,9 @@
 //                                                     absent while every release does
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           Additions/TimerState.swift; absent until a timer has run
+//   meta             history                          History/HistoryIdentity.swift; absent in data from before 0.6
+//   meta             termStarts                       History/TermStarts.swift
+//   meta             origin                           8 bytes big endian: the member whose database this one descends from
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
 //                                                     4 the lease clock at the last checkpoint, 5 the owner,
 //                                                     6 whether it is shared
@@ -63,6 +66,9 @@ package enum StateKey {
     /// The state of a migration from etcd.
     package static let importing = "import"
     package static let importedFrom = "importedFrom"
+    package static let history = "history"
+    package static let termStarts = "termStarts"
+    package static let origin = "origin"
 }
 
 /// Reads buckets at start. The node implements it with LMDB, tests with a dictionary.

@@ -47,6 +47,7 @@ extension StateMachine {
         if let importing { writer.message(16, importing.stored) }
         writer.uint64(17, importedFrom)
         writer.data(18, timers.stored)
+        writer.data(19, history.stored)
         return Self.fold(writer.bytes)
     }
 

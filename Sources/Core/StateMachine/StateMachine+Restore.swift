@@ -31,6 +31,9 @@ extension StateMachine {
         appliedTerm = 0
         confState = []
         forcedMembershipIndex = 0
+        history = HistoryIdentity()
+        termStarts = TermStarts()
+        origin = 0
         importing = nil
         importedFrom = 0
         persistence = PersistenceState()
@@ -86,6 +89,12 @@ extension StateMachine {
         appliedTerm = meta.appliedTerm
         confState = meta.confState
         forcedMembershipIndex = meta.forcedMembershipIndex
+        history = meta.history
+        termStarts = meta.termStarts
+        origin = meta.origin
+        persistence.frozenHistory = history
+        persistence.frozenTermStarts = termStarts
+        persistence.frozenOrigin = origin
         try read(.lease) { _, value in
             guard let record = try? LeaseRecord(value) else { return false }
             lessor.restore(record)

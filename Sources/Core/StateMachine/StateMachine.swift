@@ -43,6 +43,13 @@ package final class StateMachine {
     /// The id of the cluster whose data was imported; 0 if there is none.
     package internal(set) var importedFrom: UInt64 = 0
 
+    /// The history that this state belongs to.
+    package var history = HistoryIdentity()
+    package internal(set) var termStarts = TermStarts()
+    /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
+    /// carries it along, so a copy can be told from an independent witness (Replica/Integrity/HashVerdict.swift).
+    package var origin: UInt64 = 0
+
     /// Index and term of the last applied entry.
     package internal(set) var appliedIndex: UInt64 = 0
     package internal(set) var appliedTerm: UInt64 = 0
@@ -80,10 +87,11 @@ package final class StateMachine {
         lessor = Lessor(configuration: configuration)
     }
 
-    /// Applies one entry. `data` is empty for the first entry of a new leader.
+    /// Applies one entry. Empty `data` only advances the applied index.
     ///
     /// The caller must hold `store.beginBatch()`. Indexes must ascend.
     package func apply(index: UInt64, term: UInt64, data: [UInt8], now: LeaseTime) -> ApplyResult {
+        if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
         let operationsBefore = operations.total
@@ -115,7 +123,7 @@ package final class StateMachine {
     {
         let command = try Command.parse(entry)
         if command.activation != plugins.activation { try checkActivation(command) }
-        if importing != nil, command.kind.isStoppedByImport { throw .importing }
+        if importing != nil, command.kind.changesClientData { throw .importing }
         let requester = try admit(command)
         if !command.additions.isEmpty { return try applyWithAdditions(command, requester, now) }
         if command.requirements.isEmpty { return try carryOut(command, requester, now) }
@@ -133,10 +141,11 @@ package final class StateMachine {
         case .leaseGrant: try applyLeaseGrant(command.body, owner: requester?.name ?? "", now: now)
         case .leaseRevoke: try applyLeaseRevoke(command.body, command.origin, requester)
         case .leaseCheckpoint: try applyLeaseCheckpoint(command.body, now: now)
-        case .alarm: try applyAlarm(command.body)
+        case .alarm: try applyAlarm(command.body, command.origin)
         case .memberUpdate: try applyMemberUpdate(command.body)
         case .clusterVersion: try applyClusterVersion(command.body)
         case .memberURLs: try applyMemberURLs(command.body)
+        case .beginHistory: try applyBeginHistory(command.body)
         case .authenticate: try applyAuthenticate(command.body)
         case .importData: try applyImport(command.body, now: now)
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
@@ -150,6 +159,7 @@ package final class StateMachine {
     // MARK: Alarms and quota
 
     package var hasNoSpaceAlarm: Bool { alarmSet.noSpace }
+    package var hasCorruptAlarm: Bool { alarmSet.corrupt }
 
     /// - Throws: `corrupt` while a CORRUPT alarm is active.
     func rejectWhenCorrupt() throws(ApplyError) {

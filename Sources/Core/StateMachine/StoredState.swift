@@ -16,6 +16,10 @@ package struct StoredMeta: Equatable, Sendable {
     /// Membership changes in log entries up to this index are void; 0 for none. See
     /// `StateKey.forcedMembershipIndex`.
     package var forcedMembershipIndex: UInt64 = 0
+    package var history = HistoryIdentity()
+    package var termStarts = TermStarts()
+    /// See `StateMachine.origin`.
+    package var origin: UInt64 = 0
 
     package init() {}
 
@@ -41,6 +45,9 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(Self.revision(value), &finishedCompactRevision)
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
+        case StateKey.history: return Self.take(HistoryIdentity(stored: value), &history)
+        case StateKey.termStarts: return Self.take(TermStarts(stored: value), &termStarts)
+        case StateKey.origin: return Self.take(StateBytes.number(value), &origin)
         default: break
         }
         return true
@@ -72,8 +79,11 @@ package struct StoredMeta: Equatable, Sendable {
             meta(
                 StateKey.forcedMembershipIndex,
                 forcedMembershipIndex == 0 ? nil : StateBytes.bigEndian(forcedMembershipIndex)),
+            meta(StateKey.history, history == HistoryIdentity() ? nil : history.stored),
+            meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin)),
             meta(StateKey.scheduledCompactRevision, revision(scheduledCompactRevision)),
             meta(StateKey.appliedTerm, StateBytes.bigEndian(appliedTerm)),
+            meta(StateKey.termStarts, termStarts == TermStarts() ? nil : termStarts.stored),
         ]
     }
 }

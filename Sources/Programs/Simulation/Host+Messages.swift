@@ -156,7 +156,6 @@ extension Simulation {
             return "t\(raft.term) \(raft.body)"
         case .request(let request): return "t\(request.term) request \(request.number)"
         case .response(let response): return "response \(response.number) × \(response.count) \(response.body)"
-        case .report(let report): return "hash of compaction \(report.compactRevision)"
         case .integrity(let message): return "\(message.body)"
         }
     }

@@ -125,19 +125,11 @@ extension Simulation {
                 of: process.reader, configuration: process.replica.machine.store.configuration)
             post(
                 .snapshotInstalled(InstalledSnapshot(state: file.state, contents: contents)), to: member)
-        case .hashHistory(let request):
-            if let found = try? process.replica.machine.store.hash(revision: request.revision, reader: process.reader),
-                found.compactRevision == request.compactRevision
+        case .hashHistory(let job):
+            if let found = try? process.replica.machine.store.hash(revision: job.revision, reader: process.reader),
+                found.compactRevision == job.compactRevision
             {
-                post(.historyHashed(round: request.round, hash: found.hash), to: member)
-            }
-        case .hash(let revision):
-            let machine = process.replica.machine
-            // A later compaction makes this hash impossible and unnecessary.
-            if let found = try? machine.store.hash(revision: revision, reader: process.reader),
-                found.compactRevision == revision
-            {
-                post(.compactionHashed(compactRevision: revision, hash: found.hash), to: member)
+                post(.historyHashed(job, hash: found.hash), to: member)
             }
         }
         startBackend(member, process)

@@ -93,9 +93,6 @@ extension Simulation {
         if let pending = effects.commit { enqueue(.commit(pending), member, process) }
         for request in effects.snapshots { enqueue(.copy(request), member, process) }
         if let metadata = effects.install { enqueue(.install(metadata), member, process) }
-        if let revision = effects.hashCompaction {
-            enqueue(.hash(compactRevision: revision), member, process)
-        }
         if let request = effects.hashHistory { enqueue(.hashHistory(request), member, process) }
         if let release = effects.release {
             process.logQueue.append((.release(release), .max))

@@ -19,8 +19,7 @@ enum BackendJob {
     case commit(PendingCommit)
     case copy(SnapshotRequest)
     case install(SnapshotMetadata)
-    case hash(compactRevision: Int64)
-    case hashHistory(HistoryHashRequest)
+    case hashHistory(HistoryHashJob)
 }
 
 /// The file of a received snapshot, complete and durable.
@@ -128,7 +127,7 @@ final class SimulatedMember {
     }
 
     var isRunning: Bool { process != nil }
-    var servesClients: Bool { process.map { !$0.replica.isRepairing && $0.replica.clientHold == nil } ?? false }
+    var servesClients: Bool { process?.replica.serving == .yes }
 
     /// Deletes all of the member's data. Its process must not be running.
     func emptyDisk() {

@@ -88,6 +88,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
         current?.setPlugins(plugins.fingerprints, digest: Self.digest(of: plugins))
     }
 
+    var loop: any EventLoop { group.next() }
+
     var counters: [PeerCounters] { current?.counters ?? [] }
 
     func serveQueries(_ handler: @escaping PeerQueryHandler) { current?.serveQueries(handler) }
@@ -117,6 +119,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {
         current?.respond(handshake: handshake, rejection)
     }
+
+    func disconnect(_ peer: NodeID) { current?.disconnect(peer) }
 
     func setMembers(_ members: [Member], removed: [NodeID]) {
         self.members.withLock { $0 = members }

@@ -11,6 +11,7 @@ import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
+import MoonraftStateMachine
 import MoonraftText
 import Synchronization
 
@@ -26,6 +27,7 @@ final class RunningNode {
     private let sharedPlugins: SharedPlugins
     private let reloader: Reloader
     private let peers: PeerWiring
+    private var survey: PeerSurvey?
     private let tls: ClientTLS?
     private let peerTLS: PeerTLS
     private let evicted: Eviction
@@ -91,6 +93,8 @@ final class RunningNode {
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         peers.serveQueries(server.peerQueryHandler)
+        survey = PeerSurvey(node, settings, tls: peerTLS, loop: peers.loop)
+        try survey?.askBeforeServing(settings)
         node.start(
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
             pluginsChanged: sharedPlugins.follow, observer: policy.record,
@@ -100,13 +104,13 @@ final class RunningNode {
         }
         // As in etcd, the port opens when the member list contains this member's client URLs. A member that cannot
         // publish itself yet opens the port anyway, because it can serve requests that need no quorum.
-        let evicted = evicted
-        if !node.waitUntilPublished(seconds: 5, unless: { evicted.reason != nil }), evicted.reason == nil {
+        let isOut = { [evicted, node] in evicted.reason != nil || node.status.serving == .otherHistory }
+        if !node.waitUntilPublished(seconds: 5, unless: isOut), !isOut() {
             logger.warning("this member is not published yet; without a quorum it only serves serializable reads")
         }
         // A member that was down first learns the cluster's current plugins.
-        hasCaughtUp = node.isSoleVoter || server.waitUntilCaughtUp(seconds: 3)
-        if !hasCaughtUp, evicted.reason == nil {
+        hasCaughtUp = node.isSoleVoter || (!isOut() && server.waitUntilCaughtUp(seconds: 3))
+        if !hasCaughtUp, !isOut() {
             logger.warning("no leader yet; serializable reads are evaluated by the plugins that this member knows")
         }
         if !sharedPlugins.waitUntilLoaded(seconds: 30) {
@@ -122,7 +126,7 @@ final class RunningNode {
             try Listeners.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
         }
         backups?.start()
-        if node.status.clientHold == .migration {
+        if node.status.serving == .awaitingMigration {
             logger.info("this member serves no clients until `moonctl migrate --cut-over` has finished")
         }
     }
@@ -135,7 +139,7 @@ final class RunningNode {
     /// Opens those addresses of `clients.take-over` that are free. Until the member serves clients it leaves them alone,
     /// because etcd may only be restarting.
     func takeOverAddresses() {
-        guard awaitsAddresses, node.status.clientHold == nil, !node.store.isSealed else { return }
+        guard awaitsAddresses, node.status.serving == .yes else { return }
         defer { hasReportedTakeOver = true }
         takeOver.removeAll { url in
             do {
@@ -157,6 +161,7 @@ final class RunningNode {
         if loaded.configuration.cluster.isManaged {
             ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
         }
+        survey?.repeatIfNeeded(watch.loaded.configuration)
         reloader.followVolumes()
     }
 
@@ -184,7 +189,7 @@ final class RunningNode {
     /// Whether the member can serve every request now. Blocks for up to a second.
     func checkReadiness() -> Bool {
         guard evicted.reason == nil, node.status.hasLeader, node.status.isPublished.load(ordering: .acquiring),
-            node.status.clientHold == nil
+            node.status.serving == .yes
         else { return false }
         // A learner of a managed cluster will soon be a voter, and serves clients only then.
         if loaded.configuration.cluster.isManaged, node.status.isLearner.load(ordering: .relaxed) { return false }
@@ -239,16 +244,20 @@ final class RunningNode {
     }
 
     /// Closes connections gracefully, then stops the node. Afterwards everything applied is durable.
-    func stop() throws {
+    ///
+    /// - Returns: what the data directory holds; nil if it is damaged.
+    func stop() throws -> HistorySummary? {
         backups?.stop()
         try server.drain()
         tls?.stop()
-        node.stop()
+        let history = node.stop()
+        survey = nil
         peers.close()
         peerTLS.stop()
         sharedPlugins.stop()
         policy.stop()
         try server.stop()
+        return history
     }
 }
 

@@ -1,7 +1,6 @@
 // Runs a node until it receives a signal to stop.
 
 import ArgumentParser
-import CMoonraftSupport
 import FoundationEssentials
 import Glibc
 import Logging
@@ -35,6 +34,7 @@ struct ServeCommand: ParsableCommand {
             let lines = [VersionCommand.line, "etcd Version: \(ProductVersion.server)"]
             return print((Moonraft.invokedName == "etcd" ? lines.reversed() : lines).joined(separator: "\n"))
         }
+        let unusableCluster = Rejoining.takeUnusableCluster()
         let loaded = try LoadedConfiguration(flags, names: .system(patience: Self.nameWaitSeconds))
         let settings = loaded.configuration
         // Block the signals before any thread starts. A thread that does not block them would end the process.
@@ -70,8 +70,8 @@ struct ServeCommand: ParsableCommand {
         try ForceRequest(loaded, logger).carryOut()
         var watch = ConfigurationWatch(loaded, flags: flags, logger: logger)
         var formed: FormedPlace?
-        if WaitingMember.isNeeded(settings) {
-            formed = try WaitingMember(logger: logger).run(&watch, signals) { manager.report(.ready) }
+        if unusableCluster != nil || WaitingMember.isNeeded(settings) {
+            formed = try WaitingMember(unusableCluster: unusableCluster, logger: logger).run(&watch, signals) { manager.report(.ready) }
             guard formed != nil else { return logger.info("stopped") }
         }
         let running: RunningNode
@@ -79,8 +79,7 @@ struct ServeCommand: ParsableCommand {
             running = try RunningNode(
                 watch.loaded, formed: formed, logger: logger, output: output, eventLogger: eventLogger, fatal: fatal)
         } catch let error as NodeStartError {
-            guard settings.cluster.isManaged, let cluster = error.formerCluster else { throw error }
-            try restartAsRemoved(loaded, logger, from: cluster)
+            try Rejoining.restart(after: error, watch.loaded, logger)
         }
         warnOfReaders(settings.member.dataDirectory, logger)
         // A member that its cluster has rejected is about to stop. Start scripts must not treat it as ready.
@@ -93,13 +92,13 @@ struct ServeCommand: ParsableCommand {
         let waitsAgain = number == nil && settings.cluster.isManaged
         if !waitsAgain { manager.report(.stopping) }
         running.waitUntilDispensable(&watch, signals)
-        try running.stop()
+        let history = try running.stop()
         eventLogger.finish(atMost: 1_000)
-        if waitsAgain { try restartAsRemoved(loaded, logger, from: running.clusterID) }
+        if waitsAgain { try Rejoining.restart(.removed(running.clusterID, history: history), loaded, logger) }
         logger.info("stopped")
         guard let reason = running.eviction else { return }
         guard settings.cluster.isManaged else { throw Evicted(description: reason) }
-        try RemovedMember.mark(in: settings.member.dataDirectory, clusterID: running.clusterID)
+        try RemovedMember.mark(in: settings.member.dataDirectory, clusterID: running.clusterID, history: history)
     }
 
     /// Does the work of the main thread while the member runs.
@@ -123,25 +122,6 @@ struct ServeCommand: ParsableCommand {
             }
         }
         return nil
-    }
-
-    /// Starts this program again in the same process, where it waits to join. A service manager would take an exit for a
-    /// failure, and delay each further start.
-    private func restartAsRemoved(_ loaded: LoadedConfiguration, _ logger: Logger, from clusterID: UInt64) throws
-        -> Never
-    {
-        try ForceRequest(loaded, logger).useUp()
-        try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: clusterID)
-        // LMDB leaves its file open across exec, which would keep the space of the deleted database.
-        for descriptor in try PosixDisk().list("/proc/self/fd").compactMap({ Int32($0) }) where descriptor > 2 {
-            _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
-        }
-        // Under its own path the process keeps its name. That path is gone after an upgrade of the package.
-        let link = "/proc/self/exe"
-        for program in [try FileManager.default.destinationOfSymbolicLink(atPath: link), link] {
-            execv(program, moonraft_arguments())
-        }
-        throw Evicted(description: "cannot restart after the removal: \(String(cString: strerror(errno)))")
     }
 
     /// Container platforms often mount volumes with mode 0755 or 0777. As in etcd, this is only a warning.

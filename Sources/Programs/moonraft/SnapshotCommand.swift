@@ -63,7 +63,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
         abstract: "Create the data directory for a new cluster from a backup.",
         usage: "moonraft snapshot restore [<options>] <file> [<settings> ...]")
 
-    @Option(help: ArgumentHelp("Increase the revision by this amount; 0 keeps it.", valueName: "amount"))
+    @Option(help: ArgumentHelp("Increase the revision by exactly this amount; 0 keeps it.", valueName: "amount"))
     var bumpRevision: UInt64?
 
     @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
@@ -90,18 +90,17 @@ struct SnapshotRestoreCommand: ParsableCommand {
             throw ConfigurationError(
                 message: "with cluster.size, restore only \(first.name); the other members start empty and join it")
         }
-        var bump = bumpRevision
+        let bump = bumpRevision
         guard markCompacted ?? (bump != 0) == (bump != 0) else {
             // With only one of the two, a watcher could miss events without an error.
             throw ConfigurationError(message: "--mark-compacted required if --bump-revision > 0")
         }
-        if markCompacted == true, bump == nil { bump = SnapshotRestore.defaultRevisionBump }
         let options = NodeOptions(settings)
         var restore = SnapshotRestore(path, options)
-        restore.revisionBump = bump
+        restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
         restore.skipsDigest = skipHashCheck
         let outcome = try restore.runShowingProgress()
-        let revision = outcome.revisionBump > 0 ? "\(outcome.revision), compacted" : "\(outcome.revision)"
+        let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(
             """
             restored \(path) to \(options.dataDirectory)
@@ -109,14 +108,18 @@ struct SnapshotRestoreCommand: ParsableCommand {
             cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
             """)
+        if outcome.isRaisedLater { print("The first leader raises the revision above all that earlier restores have used") }
+        if let bump, bump > 0 {
+            print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
+        }
         if settings.cluster.size > 1 { print("Empty the data directories of the other members before you start them") }
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
-        } else if outcome.isFromEtcd, bump == nil, EtcdDataDirectory(path) == nil {
+        } else if outcome.isFromEtcd, !outcome.isCompacted, bump == nil, EtcdDataDirectory(path) == nil {
             print(
                 """
                 Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \
-                are not in the file: restore with --bump-revision \(SnapshotRestore.defaultRevisionBump) then
+                are not in the file: restore with --mark-compacted then
                 """)
         }
     }

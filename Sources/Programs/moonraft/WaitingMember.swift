@@ -1,4 +1,4 @@
-// A process without a place in a cluster with managed membership: it is new, has lost its data, or was removed. It
+// A process without a place in a cluster with managed membership: it is new, was removed, or cannot use its data. It
 // carries out the rounds of a `Formation`, and opens no port for clients.
 
 import Glibc
@@ -24,7 +24,13 @@ final class WaitingMember: Sendable {
     /// The body of `/readyz`.
     private let status = Mutex("asking the other members")
 
-    init(logger: Logger) { self.logger = logger }
+    /// The cluster of a data directory that could not be opened; nil if that is not why this process waits.
+    private let unusableCluster: UInt64?
+
+    init(unusableCluster: UInt64?, logger: Logger) {
+        self.unusableCluster = unusableCluster
+        self.logger = logger
+    }
 
     /// Whether a member must wait for its place before it opens its data directory.
     static func isNeeded(_ settings: NodeConfiguration) -> Bool {
@@ -42,7 +48,7 @@ final class WaitingMember: Sendable {
         let directory = try DataDirectory(root: watch.loaded.configuration.member.dataDirectory, disk: PosixDisk())
         defer { try? directory.close() }
         let removed = RemovedMember(in: directory)
-        let formerCluster = try removed.clusterID()
+        let formerCluster = removed.clusterID() ?? unusableCluster
         (identity.clusterID, identity.asksToJoin) = (formerCluster ?? 0, true)
         var formation = Formation(
             JoinRequest(id: Self.randomID(), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
@@ -61,13 +67,19 @@ final class WaitingMember: Sendable {
             case .reconfigured: continue
             case .stopped: return nil
             case .formed(let place):
-                if formerCluster != nil {
-                    let path = try removed.setAside()
-                    logger.info("set the removed member aside", metadata: ["path": "\(path)"])
-                }
+                if formerCluster != nil { try setAside(removed) }
                 return place
             }
         }
+    }
+
+    private func setAside(_ removed: RemovedMember) throws {
+        let (path, earlier) = try removed.setAside()
+        if let path { logger.info("set the removed member aside", metadata: ["path": "\(path)"]) }
+        guard let earlier else { return }
+        logger.warning(
+            "kept an earlier copy too, because it may have writes that the later one lacks; delete it if it is not needed",
+            metadata: ["path": "\(earlier)"])
     }
 
     private enum Outcome { case formed(FormedPlace), reconfigured, stopped }

@@ -44,8 +44,12 @@ final class APILoop {
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
         context.loop.availability = { [status = context.status] in
             ServerLoop.Availability(
-                isAvailable: !status.isRepairing.load(ordering: .relaxed),
-                outages: status.repairsStarted.load(ordering: .relaxed))
+                isAvailable: status.serving.level != .nothing, outages: status.outages.load(ordering: .relaxed))
+        }
+        if context.loop.index == 0 {
+            eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak node = context.node] _ in
+                node?.watchTurns()
+            }
         }
         hub.subscribe()
         queues.followers.subscribe()
@@ -111,7 +115,7 @@ final class APILoop {
         case .roleGrantPermission: path.unary(auth.roleGrantPermission)
         case .roleRevokePermission: path.unary(auth.roleRevokePermission)
         case .healthCheck: path.unary(HealthService.check)
-        case .healthWatch: path.handled { _ in HealthService.Watch() }
+        case .healthWatch: path.handled { [context] _ in HealthService.Watch(context) }
         case .lock: path.handled { [queues] in CandidacyCall(.lock, queues, $0) }
         case .unlock: path.unary(election.unlock)
         case .campaign: path.handled { [queues] in CandidacyCall(.campaign, queues, $0) }

@@ -1,7 +1,7 @@
 // `--force-new-cluster`: one member continues alone with its own data after the others are lost permanently (etcd
 // server/etcdserver/bootstrap.go).
 //
-// The member keeps its data, its id and the cluster's id. It becomes the only voter. The other members count as
+// The member keeps its data, its id and the cluster's id, but begins a new history. It becomes the only voter. The other members count as
 // removed, so none of them can rejoin. One backend transaction makes this change in the closed data directory,
 // before the node is opened; after a crash it is therefore done completely or not at all.
 //
@@ -52,6 +52,9 @@ package enum ForceNewCluster {
             let backend = try Backend(path: directory.database, configuration: options.backend)
             let outcome = try apply(to: backend, disk: disk, directory, options)
             try RemovedMember(in: directory).unmark()
+            // The table protects only against members that are dropped now.
+            let incarnations = IncarnationStore(disk: disk, directory: directory.member)
+            if (try? incarnations.load()) == nil { try incarnations.save(IncarnationTable()) }
             return outcome
         } catch {
             throw NodeStartError(description: "--force-new-cluster: \(error)")
@@ -89,6 +92,7 @@ package enum ForceNewCluster {
                 id: id, name: options.name,
                 peerURLs: options.initialMembers.first { $0.name == options.name }?.peerURLs ?? [],
                 clientURLs: [])
+        own.name = options.name
         own.isLearner = false
         let known = ConfState(stored: meta.confState)?.members ?? []
         let dropped = Set(members.map(\.id) + known).subtracting([id]).sorted()
@@ -98,6 +102,11 @@ package enum ForceNewCluster {
         }
         meta.confState = ConfState(voters: [id]).encoded()
         meta.forcedMembershipIndex = log.lastIndex
+        // A member that was alone already, and keeps its whole log, continues its history.
+        if !dropped.isEmpty || opened.loss != nil {
+            let time = wallClockNanoseconds() / 1_000
+            meta.history = meta.history.forced(at: log.lastIndex, id: .random(in: 1 ... .max), time: time)
+        }
         try backend.update { transaction throws(BackendError) in
             for id in dropped {
                 try transaction.write(StoredState.noMember(id))

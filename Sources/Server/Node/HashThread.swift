@@ -1,4 +1,4 @@
-// Hashes the store after each compaction, and when the leader asks. Nothing else should wait for these long reads.
+// Hashes the store's history when the leader asks. Nothing else should wait for these long reads.
 
 import MoonraftMVCC
 import MoonraftReplica
@@ -12,25 +12,25 @@ final class HashThread: Sendable {
     private let store: MVCCStore
     private let fatal: FatalHandler
     private let mailbox: Mailbox<ReplicaInput>
+    private let scrubber: Scrubber
     private let isHashingHistory = Atomic(false)
     private let thread = Mutex<OwnedThread?>(nil)
 
     private enum Job: Sendable {
-        case hash(Int64)
-        case history(HistoryHashRequest)
+        case hash(HistoryHashJob)
         case stop
     }
 
     init(
         backend: Backend, store: MVCCStore, fatal: @escaping FatalHandler,
-        mailbox: Mailbox<ReplicaInput>
+        mailbox: Mailbox<ReplicaInput>, scrubber: Scrubber
     ) {
         self.backend = backend
         self.store = store
         self.fatal = fatal
         self.mailbox = mailbox
-        // When the queue is full a hash is skipped; the hash of the next compaction covers it.
-        jobs = Mailbox(capacity: 64)
+        self.scrubber = scrubber
+        jobs = Mailbox(capacity: 2)
     }
 
     func start() {
@@ -45,12 +45,10 @@ final class HashThread: Sendable {
         thread.withLock { $0 }?.join()
     }
 
-    func hash(_ compactRevision: Int64) { _ = jobs.offer(.hash(compactRevision)) }
-
-    /// At most one of these waits or runs, because a short `corrupt-check-time` could otherwise keep the queue full.
-    func hash(_ request: HistoryHashRequest) {
+    /// At most one job waits or runs. The leader repeats its request for one that is skipped.
+    func hash(_ job: HistoryHashJob) {
         if isHashingHistory.exchange(true, ordering: .relaxed) { return }
-        jobs.post(.history(request))
+        jobs.post(.hash(job))
     }
 
     private func run() {
@@ -60,29 +58,21 @@ final class HashThread: Sendable {
             jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
             for job in batch {
                 switch job {
-                case .hash(let revision): hashNow(revision)
-                case .history(let request): hashNow(request)
+                case .hash(let job): hashNow(job)
                 case .stop: return
                 }
             }
         }
     }
 
-    private func hashNow(_ request: HistoryHashRequest) {
+    private func hashNow(_ job: HistoryHashJob) {
         defer { isHashingHistory.store(false, ordering: .relaxed) }
         // After another compaction the hash would cover other records than on the other members.
         guard let reader = try? LMDBRecordReader(backend, fatal: fatal),
-            let found = try? store.hash(revision: request.revision, reader: reader),
-            found.compactRevision == request.compactRevision, store.compactRevision == request.compactRevision
+            let found = try? store.hash(revision: job.revision, reader: reader),
+            found.compactRevision == job.compactRevision, store.compactRevision == job.compactRevision
         else { return }
-        mailbox.post(.historyHashed(round: request.round, hash: found.hash))
-    }
-
-    private func hashNow(_ compactRevision: Int64) {
-        // A later compaction may have overtaken this one; its own hash follows.
-        guard let reader = try? LMDBRecordReader(backend, fatal: fatal),
-            let found = try? store.hash(revision: compactRevision, reader: reader)
-        else { return }
-        mailbox.post(.compactionHashed(compactRevision: compactRevision, hash: found.hash))
+        let result = ReplicaInput.historyHashed(job, hash: found.hash)
+        if job.verifiesFile { scrubber.verify(thenPost: result) } else { mailbox.post(result) }
     }
 }

@@ -105,7 +105,7 @@ package final class Node: Sendable {
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
             status.publishIntegrity(opened.recovered.replica)
-            status.publishHold(opened.recovered.replica)
+            status.publishServing(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskNanoseconds
@@ -136,7 +136,7 @@ package final class Node: Sendable {
             // A start from a saved index has read neither the records nor their pages.
             if usesSavedIndex { scrubber.hurry() }
             hashes = HashThread(
-                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox)
+                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox, scrubber: scrubber)
             log = LogStatistics(
                 writeDurations: writer.writeDurations, syncDurations: writer.syncDurations,
                 commitDurations: backend.commitDurations)
@@ -155,7 +155,7 @@ package final class Node: Sendable {
                         took: took, entries: replayedEntries, revision: store.currentRevision))
             }
         } catch {
-            throw error as? NodeStartError ?? NodeStartError(description: "\(error)")
+            throw NodeStartError(opening: options.dataDirectory, error)
         }
     }
 
@@ -186,7 +186,7 @@ package final class Node: Sendable {
         let thread = OwnedThread(name: "replica") { [self] in
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
-                damagedDatabase: disk.damagedDatabase,
+                damagedDatabases: disk.damagedDatabases,
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
                 incarnations: opened.incarnations, membership: opened.membership, evicted: evicted,
@@ -201,7 +201,7 @@ package final class Node: Sendable {
     /// - Returns: false when that took longer than `seconds`.
     package func waitUntilReady(seconds: Int) -> Bool {
         let deadline = monotonicNanoseconds() &+ UInt64(max(0, seconds)) &* 1_000_000_000
-        while !status.readsNeedNoRound.load(ordering: .acquiring) {
+        while !status.readsNeedNoRound.load(ordering: .acquiring), status.serving != .evicted {
             if monotonicNanoseconds() > deadline { return false }
             usleep(1_000)
         }
@@ -229,14 +229,19 @@ package final class Node: Sendable {
 
     /// Transfers leadership, rejects the requests that still wait, makes everything applied durable and closes the
     /// files.
-    package func stop() {
+    ///
+    /// - Returns: what the data directory holds now; nil if it is damaged.
+    @discardableResult
+    package func stop() -> HistorySummary? {
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
         scrubber.stop()
         hashes.stop()
         backend.stop()
         writer.stop()
-        disk.close(isDamaged: status.isDamaged.load(ordering: .relaxed))
+        let isDamaged = status.isDamaged.load(ordering: .relaxed)
+        disk.close(isDamaged: isDamaged)
+        return isDamaged ? nil : disk.history
     }
 
     // MARK: Input from the transport
@@ -284,9 +289,11 @@ package final class Node: Sendable {
     }
 
     /// The store's revision; nil during a repair, because the store may be empty until then.
-    package var trustedRevision: Int64? {
-        status.isRepairing.load(ordering: .acquiring) ? nil : store.currentRevision
-    }
+    package var trustedRevision: Int64? { status.serving == .repairing ? nil : store.currentRevision }
+
+    /// Notices a turn that does not end, for example because it waits for a disk that hangs. The replica cannot report
+    /// that itself. Call this once a second, on a thread that does not use the disk.
+    package func watchTurns() { status.countSecondWithoutTurn(limit: options.replica.requestTimeoutMilliseconds / 1000) }
 
     /// Verifies the whole database at once, because a copy of it was found damaged.
     package func scrubNow() { scrubber.hurry() }
@@ -422,7 +429,9 @@ private final class OpenDirectory: @unchecked Sendable {
 
     init(_ opened: OpenedData) { (directory, machine, index) = (opened.directory, opened.machine, opened.savedIndex) }
 
-    var damagedDatabase: String { directory.damagedDatabase }
+    var damagedDatabases: DamagedDatabases { DamagedDatabases(directory) }
+
+    var history: HistorySummary { machine.historySummary ?? HistorySummary() }
 
     /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.
     func close(isDamaged: Bool) {

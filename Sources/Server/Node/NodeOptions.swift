@@ -48,13 +48,6 @@ package enum FormedPlace: Sendable {
     case learner(clusterID: UInt64, memberID: UInt64, members: [Member])
 }
 
-/// Why a node could not be opened. The message names the file and the position where there is one.
-package struct NodeStartError: Error, CustomStringConvertible {
-    package let description: String
-    /// The cluster of a member that must join again under a new id, if that is the reason.
-    package var formerCluster: UInt64?
-}
-
 extension NodeOptions {
     /// An election timeout in milliseconds (`election-timeout`).
     package var electionTimeoutMilliseconds: UInt64 { replica.electionNanoseconds / 1_000_000 }

@@ -18,7 +18,7 @@ import Synchronization
     package let readsNeedNoRound = Atomic<Bool>(false)
     /// Bit 1: a NOSPACE alarm is active. Bit 2: a CORRUPT alarm is active. For any member.
     package let alarms = Atomic<UInt8>(0)
-    /// The active alarms with their members, for `/metrics`.
+    /// The active alarms with their members, as clients see them.
     package let activeAlarms = Mutex<[Alarm]>([])
     /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
     package let authRevision = Atomic<UInt64>(0)
@@ -71,14 +71,11 @@ import Synchronization
     package let stallResignations = Atomic<UInt64>(0)
     /// How far the followers are behind, while this member is the leader.
     package let followerLag = Mutex<[FollowerLag]>([])
-    /// True while this member waits for a good copy of its database. It serves no clients meanwhile.
-    package let isRepairing = Atomic<Bool>(false)
     /// True during a repair, and while a sole voter's database is damaged.
     package let isDamaged = Atomic<Bool>(false)
     package let isSoleVoter = Atomic<Bool>(false)
     /// See `ReplicaStatistics`.
     package let damageFindings = Atomic<UInt64>(0)
-    package let repairsStarted = Atomic<UInt64>(0)
     package let repairs = Atomic<UInt64>(0)
     package let hashComparisons = Atomic<UInt64>(0)
     /// Complete passes of the scrub, and the bytes of records that it has verified.
@@ -97,8 +94,12 @@ import Synchronization
     package let isPublished = Atomic<Bool>(false)
     /// See `Replica.mayStop`.
     package let mayStop = Atomic<Bool>(false)
-    /// The raw value of `clientHold`; 0 for none.
-    private let hold = Atomic<UInt8>(0)
+    private let servingState = Atomic(Serving.yes.rawValue)
+    private let secondsWithoutTurn = Atomic<UInt64>(0)
+    /// How often this member has begun to serve nothing.
+    package let outages = Atomic<UInt64>(0)
+    /// See `Replica.advice`.
+    package let advice = Mutex<String?>(nil)
     /// The plugins that all members share, at least as new as every response that this member has given.
     package let plugins = Mutex(PluginState())
     /// The timers of plugins, just as new.
@@ -112,7 +113,7 @@ import Synchronization
         let statistics = replica.statistics
         term.store(replica.term, ordering: .relaxed)
         leader.store(replica.leader ?? 0, ordering: .relaxed)
-        isPublished.store(replica.isPublished && replica.knowsClusterVersion, ordering: .relaxed)
+        isPublished.store(replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
         isLearner.store(replica.isLearner, ordering: .relaxed)
         commitIndex.store(replica.commitIndex, ordering: .relaxed)
         appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)
@@ -141,25 +142,41 @@ import Synchronization
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
         mayStop.store(replica.mayStop, ordering: .relaxed)
         publishIntegrity(replica)
-        publishHold(replica)
+        publishServing(replica)
     }
 
-    func publishHold(_ replica: Replica) { hold.store(replica.clientHold?.rawValue ?? 0, ordering: .releasing) }
+    /// Call it last: a client that is served again must find the users and plugins of the new state.
+    func publishServing(_ replica: Replica) {
+        secondsWithoutTurn.store(0, ordering: .relaxed)
+        set(replica.serving)
+    }
 
-    /// Why this member serves no clients; nil if it does.
-    package var clientHold: ClientHold? { ClientHold(rawValue: hold.load(ordering: .acquiring)) }
+    /// Counts checks and not time, so a process that was paused as a whole does not look stalled.
+    func countSecondWithoutTurn(limit: UInt64) {
+        guard secondsWithoutTurn.add(1, ordering: .relaxed).newValue > limit, serving.level != .nothing,
+            !isSoleVoter.load(ordering: .relaxed)
+        else { return }
+        set(.stalled)
+    }
+
+    private func set(_ state: Serving) {
+        let before = serving
+        guard state != before else { return }
+        servingState.store(state.rawValue, ordering: .releasing)
+        if state.level == .nothing, before.level != .nothing { outages.add(1, ordering: .relaxed) }
+    }
+
+    /// Whether this member serves clients, or why it does not.
+    package var serving: Serving { Serving(rawValue: servingState.load(ordering: .acquiring)) ?? .evicted }
 
     func publishIntegrity(_ replica: Replica) {
         let statistics = replica.statistics
         damageFindings.store(statistics.damageFindings, ordering: .relaxed)
-        repairsStarted.store(statistics.repairsStarted, ordering: .relaxed)
         repairs.store(statistics.repairs, ordering: .relaxed)
         hashComparisons.store(statistics.hashComparisons, ordering: .relaxed)
         allSupportRepairs.store(replica.allSupportRepairs, ordering: .relaxed)
         isSoleVoter.store(replica.isSoleVoter, ordering: .relaxed)
         isDamaged.store(replica.isDamaged, ordering: .relaxed)
-        // A client that is served again must find the users and plugins of the new state.
-        isRepairing.store(replica.isRepairing, ordering: .releasing)
     }
 
     /// Users and roles. They are at least as new as every response that this member has given. Read them again when

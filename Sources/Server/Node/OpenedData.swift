@@ -35,7 +35,7 @@ struct OpenedData {
         } catch let error as BackendError where error.isDamage && membership != nil {
             // The other members have a good copy.
             damage = "\(error)"
-            try Backend.setAside(directory: directory.database, as: directory.damagedDatabase)
+            try DamagedDatabases(directory).setAsideAtStart()
             database = try OpenedDatabase(directory, savedIndex, options, fatal)
         }
         backend = database.backend
@@ -44,6 +44,9 @@ struct OpenedData {
         machine = StateMachine(
             store: MVCCStore(configuration: options.store),
             reader: try LMDBRecordReader(backend, fatal: fatal), configuration: options.machine)
+        if isNew, options.formed == nil, options.replica.wantedMembers != nil {
+            throw RecoveryError(description: "this member has run before, but there is no log in \"\(directory.wal)\"")
+        }
         let place = try isNew ? Place(options) : Place.known
         var recovery = Self.recovery(options, place, directory)
         recovery.damage = damage
@@ -62,7 +65,7 @@ struct OpenedData {
                 description: """
                     the member has been permanently removed from the cluster, and cannot return with the id \
                     \(String(recovered.wal.metadata.memberID, radix: 16)); remove "\(options.dataDirectory)" and add the member again
-                    """, formerCluster: clusterID)
+                    """, rejoin: .removed(clusterID, history: recovered.replica.isDamaged ? nil : machine.historySummary))
         }
     }
 
@@ -76,7 +79,10 @@ struct OpenedData {
         let clusterID = recovered.wal.metadata.clusterID
         guard options.replica.wantedMembers == nil else {
             // It has never voted, so it can begin again.
-            throw NodeStartError(description: "this member stopped before it had joined", formerCluster: clusterID)
+            let isEmpty = recovered.replica.lastIndex == 0 && !recovered.replica.isDamaged
+            throw NodeStartError(
+                description: "this member stopped before it had joined",
+                rejoin: .removed(clusterID, history: isEmpty ? HistorySummary() : nil))
         }
         guard let lookup = options.lookup else { return [] }
         let response = try lookup()
@@ -109,6 +115,9 @@ struct OpenedData {
         recovery.memberDirectory = directory.member
         recovery.wal = options.wal
         recovery.replica = options.replica
+        recovery.replica.wallClockOffsetMicroseconds = wallClockNanoseconds() / 1_000 &- recovery.now / 1_000
+        recovery.listedMembers = options.initialMembers.map { WantedMembers.Entry(name: $0.name, peerURLs: $0.peerURLs) }
+        if let wanted = options.replica.wantedMembers { recovery.listedMembers += wanted.entries + wanted.spares }
         return recovery
     }
 }
@@ -215,7 +224,8 @@ private struct Place {
                     \(own.joined(separator: ",")); add it first (member add)
                     """)
         }
-        if found.incarnations[member.id] != nil {
+        // After an import from etcd, only the published client URLs show that an id has taken part.
+        if found.incarnations[member.id] != nil || !member.clientURLs.isEmpty {
             let id = String(member.id, radix: 16)
             throw NodeStartError(
                 description: """

@@ -14,6 +14,8 @@ package protocol PeerLinks: AnyObject, Sendable {
     func sendHello(as peerInfo: PeerInfo)
     /// Responds to a peer's Hello. If `rejection` is nil, the peer may send messages.
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?)
+    /// Closes the connection on which a peer sends its messages. The peer then dials again.
+    func disconnect(_ peer: NodeID)
     /// Sets the list of peers. Connections to members that are no longer listed are closed.
     func setMembers(_ members: [Member], removed: [NodeID])
     /// Streams a data file. `completion` is called when the transfer has ended.
@@ -30,6 +32,7 @@ package final class NoPeers: PeerLinks {
     package func send(_ messages: [PeerMessage]) {}
     package func sendHello(as peerInfo: PeerInfo) {}
     package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {}
+    package func disconnect(_ peer: NodeID) {}
     package func setMembers(_ members: [Member], removed: [NodeID]) {}
     package func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void

@@ -1,17 +1,20 @@
 import FoundationEssentials
 import MoonraftDisk
+import MoonraftReplica
+import MoonraftStateMachine
 
-/// The data of a member that was removed from a cluster with managed membership. It may be the last copy of some
+/// The data of a member that can no longer take part in a cluster with managed membership. It may be the last copy of some
 /// writes, so it is set aside and not deleted when the same cluster admits the process again.
 package struct RemovedMember {
     private static let markerName = "removed"
+    /// Holds the `HistorySummary` of a member that was intact when it was removed.
+    private static let historyName = "removed-history"
+    private static let asideName = "member.removed"
 
     private let disk = PosixDisk()
     private let directory: DataDirectory
 
     package init(in directory: DataDirectory) { self.directory = directory }
-
-    private var marker: SmallFile { SmallFile(disk: disk, directory: directory.member, name: Self.markerName) }
 
     /// Whether a data directory holds such a member. Needs no lock.
     package static func exists(in root: String) -> Bool {
@@ -19,34 +22,70 @@ package struct RemovedMember {
     }
 
     /// Marks the member of a data directory as removed.
-    package static func mark(in root: String, clusterID: UInt64) throws(DiskError) {
-        try SmallFile(disk: PosixDisk(), directory: root + "/member", name: markerName)
-            .replace(with: Array(String(clusterID, radix: 16).utf8))
+    ///
+    /// - Parameter history: what the directory holds; nil if it is damaged.
+    package static func mark(in root: String, clusterID: UInt64, history: HistorySummary?) throws(DiskError) {
+        if let history { try file(historyName, in: root + "/member").replace(with: history.encoded) }
+        try file(markerName, in: root + "/member").replace(with: Array(String(clusterID, radix: 16).utf8))
     }
 
     /// The id of the cluster; nil if the member was not removed.
-    package func clusterID() throws(DiskError) -> UInt64? {
-        try marker.read().flatMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) }
+    package func clusterID() -> UInt64? {
+        guard Self.exists(in: directory.root) else { return nil }
+        return Self.clusterID(in: directory.member) ?? Formation.unknownCluster
     }
 
-    /// Moves the member out of the way in one step, in place of the one that was set aside before.
+    /// Moves the member out of the way in one step. A copy that was set aside before is deleted only if this one has all
+    /// of its entries; otherwise it gets a number.
     ///
-    /// - Returns: its new path.
-    package func setAside() throws -> String {
-        let (name, forced) = ("member.removed", DataDirectory.forcedMarker(in: directory.root))
-        let (path, wasForced) = (directory.root + "/" + name, FileManager.default.fileExists(atPath: forced))
-        if try disk.list(directory.root).contains(name) { try FileManager.default.removeItem(atPath: path) }
-        try disk.rename(directory.member, to: path)
+    /// - Returns: the paths of this copy and of the earlier one; nil for one that does not exist any more.
+    package func setAside() throws -> (path: String?, earlier: String?) {
+        let path = directory.root + "/" + Self.asideName
+        let isSameCluster = Self.clusterID(in: path) == clusterID()
+        let decision = SetAside(present: Self.history(in: directory.member), earlier: isSameCluster ? Self.history(in: path) : nil)
+        let forced = DataDirectory.forcedMarker(in: directory.root)
+        let wasForced = FileManager.default.fileExists(atPath: forced)
+        // What is to be deleted gets this name first, so a crash cannot leave a part of it under a name that counts.
+        let trash = directory.root + "/member.deleted"
+        try? FileManager.default.removeItem(atPath: trash)
+        var earlier: String?
+        if decision != .discard, FileManager.default.fileExists(atPath: path) {
+            earlier = decision == .keepBoth ? try unusedName(after: path) : nil
+            try disk.rename(path, to: earlier ?? trash)
+        }
+        try disk.rename(directory.member, to: decision == .discard ? trash : path)
         try disk.createDirectory(directory.member)
         if wasForced { try disk.replaceFile(forced, with: [], syncing: .fileAndDirectory) }
         try disk.synchronizeDirectory(directory.root)
-        return path
+        try? FileManager.default.removeItem(atPath: trash)
+        return (decision == .discard ? nil : path, earlier)
     }
 
     /// Makes the data count again.
     func unmark() throws(DiskError) {
-        guard Self.exists(in: directory.root) else { return }
-        try disk.remove(marker.path)
+        let names = try disk.list(directory.member)
+        for name in [Self.historyName, Self.markerName] where names.contains(name) {
+            try disk.remove(directory.member + "/" + name)
+        }
         try disk.synchronizeDirectory(directory.member)
+    }
+
+    private func unusedName(after path: String) throws(DiskError) -> String {
+        let numbers = try disk.list(directory.root).compactMap { name in
+            name.hasPrefix(Self.asideName + ".") ? UInt32(name.dropFirst(Self.asideName.count + 1)) : nil
+        }
+        return "\(path).\(UInt64(numbers.max() ?? 0) + 1)"
+    }
+
+    private static func file(_ name: String, in member: String) -> SmallFile {
+        SmallFile(disk: PosixDisk(), directory: member, name: name)
+    }
+
+    private static func clusterID(in member: String) -> UInt64? {
+        (try? file(markerName, in: member).read()).flatMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) }
+    }
+
+    private static func history(in member: String) -> HistorySummary? {
+        (try? file(historyName, in: member).read())?.withUnsafeBytes(HistorySummary.init(decoding:))
     }
 }

@@ -20,8 +20,7 @@ struct ReplicaParts {
     let backend: BackendThread
     let hashes: HashThread
     let scrubber: Scrubber
-    /// The path under which a damaged database is kept.
-    let damagedDatabase: String
+    let damagedDatabases: DamagedDatabases
     let files: ReceivedSnapshots
     let loops: TurnLoops
     let peers: any PeerLinks
@@ -69,16 +68,26 @@ final class ReplicaDriver {
 
     /// The first turn.
     func begin() {
-        let now = monotonicNanoseconds()
+        publishAlarms()
+        // The responses of the peers that a sole voter has asked come first. They may forbid its election.
+        let now = handleInputs()
         // No other member can lead, so there is no election timeout to wait for.
         if replica.isSoleVoter { replica.campaign() }
-        publishAlarms()
         settle(now)
         flushOutputs()
     }
 
     /// Handles all queued inputs, then everything that is due by the clock.
     func turn() {
+        let now = handleInputs()
+        settle(now)
+        tick(now)
+        settle(now)
+        flushOutputs()
+    }
+
+    /// - Returns: the time at which the inputs were taken.
+    private func handleInputs() -> UInt64 {
         parts.mailbox.takeAll(into: &inputs)
         let now = monotonicNanoseconds()
         let proposedBefore = replica.statistics.proposedBytes
@@ -90,10 +99,7 @@ final class ReplicaDriver {
         parts.status.queuedBytes.subtract(
             replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
         inputs.removeAll(keepingCapacity: true)
-        settle(now)
-        tick(now)
-        settle(now)
-        flushOutputs()
+        return now
     }
 
     private func tick(_ now: UInt64) {
@@ -139,7 +145,8 @@ final class ReplicaDriver {
     private func perform(_ effects: Effects, _ now: UInt64) {
         if let reason = effects.fatal { parts.fatal(reason) }
         for effect in effects.handshakes { perform(effect) }
-        if let complaint = effects.complaint { parts.report(.note(.warning, complaint)) }
+        for warning in effects.warnings { parts.report(.note(.warning, warning)) }
+        if effects.isAdviceChanged { parts.status.advice.withLock { $0 = replica.advice } }
         for event in effects.logEvents { report(event) }
         if !effects.messages.isEmpty { parts.peers.send(effects.messages) }
         let writesHere = effects.persist != nil && mayWaitForDisk
@@ -171,7 +178,7 @@ final class ReplicaDriver {
         if let metadata = effects.install { install(metadata) }
         if let lag = effects.followerLag { parts.status.followerLag.withLock { $0 = lag } }
         if let release = effects.release { parts.log.release(release) }
-        if let revision = effects.hashCompaction { parts.hashes.hash(revision) }
+        if effects.makeRoomForRepair { makeRoomForRepair() }
         if let request = effects.hashHistory { parts.hashes.hash(request) }
         if let unused = effects.unusedSnapshot {
             let files = parts.files
@@ -205,6 +212,7 @@ final class ReplicaDriver {
             do throws(DiskError) { try parts.membership.save(membership) } catch { parts.fatal("\(error)") }
         case .sendHelloAs(let peerInfo): parts.peers.sendHello(as: peerInfo)
         case .response(let handshake, let rejection): parts.peers.respond(handshake: handshake, rejection)
+        case .disconnect(let peer): parts.peers.disconnect(peer)
         case .leave(let reason): evict(reason)
         }
     }
@@ -217,7 +225,7 @@ final class ReplicaDriver {
 
     private var mayWaitForDisk: Bool {
         parts.loops.mayWaitForDisk(
-            isLogIdleAndQuick: parts.log.isIdleAndQuick, role: replica.role,
+            isLogIdleAndQuick: parts.log.isIdleAndQuick, role: replica.role, hasPeers: hasPeers,
             hasOtherWork: replica.pendingRequests > 1 || !parts.mailbox.isEmpty)
     }
 
@@ -248,13 +256,18 @@ final class ReplicaDriver {
         parts.backend.defragment(report: parts.report) { mailbox.post(.defragmented($0)) }
     }
 
+    private func makeRoomForRepair() {
+        let liveBytes = replica.machine.appliedIndex > 0 ? parts.status.backendBytes.load(ordering: .relaxed) : nil
+        parts.backend.performSurely { [files = parts.damagedDatabases] _ in files.makeRoom(liveBytes: liveBytes) }
+    }
+
     private func install(_ metadata: SnapshotMetadata) {
         let turns = parts.turns
         parts.status.isInstalling.store(true, ordering: .relaxed)
         parts.backend.install(
             file: parts.files.path(index: metadata.index, term: metadata.term),
             // An empty database has taken the place of one that was set aside at the start.
-            keepingOldAs: replica.isRepairing && replica.machine.appliedIndex > 0 ? parts.damagedDatabase : nil,
+            keepingOldAs: replica.isRepairing && replica.machine.appliedIndex > 0 ? parts.damagedDatabases.latest : nil,
             store: replica.machine.store.configuration
         ) { turns.postReserved(.snapshotInstalled($0)) }
     }
@@ -277,7 +290,7 @@ final class ReplicaDriver {
         let result = applied.result
         if let batch = result.events { events.append(.revision(batch)) }
         switch result.effect {
-        case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded: break
+        case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded, .revisionRaised: break
         case .compactionStarted(let revision, _):
             events.append(.compaction(revision: revision))
         case .leaseGranted(let id, let seconds):
@@ -291,7 +304,7 @@ final class ReplicaDriver {
         case .alarmChanged(let member, let type, let active):
             publishAlarms()
             events.append(
-                .alarm(AlarmEvent(raised: active, memberID: member, type: type.rawValue)))
+                .alarm(AlarmEvent(raised: active, memberID: member, type: type.onTheWire.rawValue)))
         case .authChanged(let change):
             if change.endsSessions { parts.tokens.signOut(change.name) }
             if change.kind == .authDisable { parts.tokens.removeAll() }
@@ -344,10 +357,11 @@ final class ReplicaDriver {
             switch alarm.type {
             case .noSpace: bits |= NodeStatus.noSpaceBit
             case .corrupt: bits |= NodeStatus.corruptBit
+            case .otherHistory: break
             }
         }
         parts.status.alarms.store(bits, ordering: .relaxed)
-        let active = replica.machine.alarms
+        let active = Alarm.onTheWire(replica.machine.alarms)
         parts.status.activeAlarms.withLock { $0 = active }
     }
 

@@ -13,6 +13,8 @@ final class Scrubber: Sendable {
     private enum Signal: Sendable {
         /// Verify everything now, at full speed.
         case hurry
+        /// The same, and post this input if the file is intact. A running pass is completed first.
+        case verify(ReplicaInput)
         case pinned(Result<BackendCheck, BackendError>)
         case stop
     }
@@ -21,6 +23,8 @@ final class Scrubber: Sendable {
     private struct Schedule {
         var isHurried = false
         var isStopped = false
+        /// What to post after the next whole pass. A later request replaces an earlier one.
+        var afterNextPass: ReplicaInput?
         var pinned: Result<BackendCheck, BackendError>?
         /// When a conversion may be requested again, and the wait before that; nil while none is needed.
         var conversion: (next: UInt64, wait: UInt64)?
@@ -55,6 +59,9 @@ final class Scrubber: Sendable {
     /// Verifies the file at once, because something suggests that it is damaged. Any thread.
     func hurry() { _ = signals.offer(.hurry) }
 
+    /// Verifies the file at once, and gives `input` to the replica if it is intact. Any thread.
+    func verify(thenPost input: ReplicaInput) { _ = signals.offer(.verify(input)) }
+
     /// Call it before the backend thread stops.
     func stop() {
         signals.post(.stop)
@@ -75,10 +82,16 @@ final class Scrubber: Sendable {
         var scrub = BackendScrub()
         var isIntact = true
         var isHurried = false
+        var onSuccess: ReplicaInput?
+        // A request that has arrived during this pass needs one of its own.
+        defer { if schedule.afterNextPass != nil { schedule.isHurried = true } }
         while !scrub.isFinished {
-            if schedule.isHurried, !isHurried { (scrub, isHurried, isIntact) = (BackendScrub(), true, true) }
+            if schedule.isHurried, !isHurried {
+                (scrub, isHurried, isIntact) = (BackendScrub(), true, true)
+                onSuccess = schedule.afterNextPass.take()
+            }
             schedule.isHurried = false
-            if status.isRepairing.load(ordering: .relaxed) { return }
+            if status.serving == .repairing { return }
             let (start, before) = (monotonicNanoseconds(), scrub.byteCount)
             do throws(BackendError) {
                 guard let check = try pin(&schedule) else { return }
@@ -95,7 +108,9 @@ final class Scrubber: Sendable {
             guard wait(until: start &+ pause, &schedule) else { return }
         }
         status.scrubs.wrappingAdd(1, ordering: .relaxed)
-        if isIntact { replica.post(.scrubbed) }
+        guard isIntact else { return }
+        replica.post(.scrubbed)
+        if let onSuccess { replica.post(onSuccess) }
     }
 
     /// How long the verification of this many bytes may take, in nanoseconds.
@@ -133,6 +148,9 @@ final class Scrubber: Sendable {
         for signal in batch {
             switch signal {
             case .hurry: schedule.isHurried = true
+            case .verify(let input):
+                schedule.isHurried = true
+                schedule.afterNextPass = input
             case .pinned(let check): schedule.pinned = check
             case .stop: schedule.isStopped = true
             }

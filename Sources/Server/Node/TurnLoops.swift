@@ -24,10 +24,11 @@ package struct TurnLoops: Sendable {
     /// Whether the calling thread may write the log itself, which saves two wake-ups. It can do nothing else meanwhile.
     ///
     /// - Parameter hasOtherWork: whether other requests or inputs are waiting.
-    func mayWaitForDisk(isLogIdleAndQuick: Bool, role: Role, hasOtherWork: Bool) -> Bool {
+    func mayWaitForDisk(isLogIdleAndQuick: Bool, role: Role, hasPeers: Bool, hasOtherWork: Bool) -> Bool {
         guard isLogIdleAndQuick else { return false }
-        // A follower's peer loop has no clients, and the leader waits for this sync before it sends more. A leader must
-        // keep its heartbeats going.
-        return !hasOtherWork || role == .follower && peers?.isCurrent == true
+        guard hasPeers else { return !hasOtherWork }
+        // If the disk hangs, a loop with clients must still send them to other members. The peer loop has none, and the
+        // leader waits for a follower's sync before it sends more. A leader must keep its heartbeats going.
+        return peers?.isCurrent == true && (role == .follower || !hasOtherWork)
     }
 }

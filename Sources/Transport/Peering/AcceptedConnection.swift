@@ -165,11 +165,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             if error.code == .otherCertificate, !asksToJoin {
                 return admitIfResolved(hello, connection, otherwise: error)
             }
-            if error.code == .unknownMember || error.code == .clusterMismatch {
-                // A member that joined later, or one of another cluster, may know whether this member is still valid.
-                var stranger = PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil)
+            if [.unknownMember, .clusterMismatch, .removed].contains(error.code) {
+                // A member that joined later, or one of another history, may know whether this member is still valid.
+                var stranger = hello.forReplica()
                 stranger.isOfOtherCluster = error.code == .clusterMismatch
-                (stranger.hasLeader, stranger.peerURLs) = (hello.hasLeader, hello.sender.asMember.peerURLs)
                 context.inbox.introduced(stranger)
             }
             return reject(error, purpose: hello.purpose, hello.sender.memberID)
@@ -235,7 +234,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             welcome.sender.clusterID = cluster.clusterID
             welcome.members = cluster.members
             welcome.hasLeader = cluster.hasLeader
-            if hello.sender.asksToJoin, [0, own.clusterID].contains(hello.sender.clusterID) {
+            if hello.sender.asksToJoin, [0, own.clusterID, Formation.unknownCluster].contains(hello.sender.clusterID) {
                 context.inbox.received(JoinRequest(id: sender, peerURLs: hello.sender.peerURLs))
             }
             state = .ending(since: .now())
@@ -280,8 +279,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private func receivedRepeatedHello(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
         guard let hello = try? Hello(decoding: payload, isRejection: false), hello.sender.memberID == peerID
         else { return violation("a second Hello that is malformed or from another member", connection) }
-        context.inbox.introduced(
-            PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil))
+        context.inbox.introduced(hello.forReplica())
         context.inbox.receivedHello(hello.sender)
     }
 

@@ -3,6 +3,7 @@
 import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftStateMachine
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
@@ -57,7 +58,7 @@ package func lookupCluster(
     throw failure
 }
 
-/// Sends the join requests of a process that waits to become a member (`Formation`).
+/// Sends the join requests of a process that waits to become a member (`Formation`), and the lookups of a sole voter.
 package final class JoinRequester {
     private let loop: any EventLoop
     private let configuration: PeerConfiguration
@@ -75,13 +76,33 @@ package final class JoinRequester {
     /// Asks all URLs at once. The future succeeds within the dial timeout, with a response for each.
     package func ask(_ urls: [String], as identity: PeerIdentity) -> EventLoopFuture<[String: Formation.Response]> {
         let responses = urls.map { url in
-            lookup(
-                resolvePeer(url, with: resolver, loop: loop), as: identity, configuration,
-                timeout: configuration.connectTimeout
-            )
-            .map(Formation.Response.init).recover { .failed("\($0)") }.map { (url, $0) }
+            welcome(at: url, as: identity).map(Formation.Response.init).recover { .failed("\($0)") }.map { (url, $0) }
         }
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { Dictionary($0) { first, _ in first } }
+    }
+
+    /// What the member at a URL has said about itself.
+    package struct SurveyResponse: Sendable {
+        package let url: String
+        package let clusterID: UInt64
+        package let members: [Member]
+        package let hello: PeerHello
+    }
+
+    /// Asks all URLs at once. The future succeeds within the dial timeout, with the responses of those that are members.
+    package func survey(_ urls: [String], as identity: PeerIdentity) -> EventLoopFuture<[SurveyResponse]> {
+        let responses = urls.map { url in
+            welcome(at: url, as: identity).map { welcome -> SurveyResponse? in
+                if welcome.sender.asksToJoin { return nil }
+                return SurveyResponse(
+                    url: url, clusterID: welcome.sender.clusterID, members: welcome.members, hello: welcome.forReplica())
+            }.recover { _ in nil }
+        }
+        return EventLoopFuture.whenAllSucceed(responses, on: loop).map { $0.compactMap(\.self) }
+    }
+
+    private func welcome(at url: String, as identity: PeerIdentity) -> EventLoopFuture<Hello> {
+        lookup(resolvePeer(url, with: resolver, loop: loop), as: identity, configuration, timeout: configuration.connectTimeout)
     }
 }
 

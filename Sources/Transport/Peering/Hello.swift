@@ -16,6 +16,7 @@
 //              welcome to messages: 24 accepts a control connection
 //              26 resumes snapshots   27 wanted size   28 digest of the wanted members   29 is stopping
 //              lookup: 30 waits to become a member   hello, welcome to a lookup: 31 knows a leader
+//              32 HistorySummary   33 active voters   34 concession   35 has never held data   36 database is damaged
 
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -137,6 +138,11 @@ struct Hello: Equatable {
         writer.bool(29, sender.peerInfo.isStopping)
         writer.bool(30, sender.asksToJoin)
         writer.bool(31, hasLeader)
+        if let history = sender.peerInfo.history { writer.message(32, history.encoded) }
+        writer.uint64(33, UInt64(sender.peerInfo.standing.activeVoters))
+        writer.uint64(34, UInt64(sender.peerInfo.standing.concession.rawValue))
+        writer.bool(35, sender.peerInfo.standing.isUnused)
+        writer.bool(36, sender.peerInfo.isDamaged)
         if let rejection {
             writer.uint64(12, rejection.code?.rawValue ?? 0)
             writer.string(13, rejection.message)
@@ -144,6 +150,13 @@ struct Hello: Equatable {
         return writer.bytes
     }
 
+    /// What the replica needs to know of this Hello.
+    func forReplica(handshake: UInt64? = nil) -> PeerHello {
+        var hello = PeerHello(peer: sender.memberID, peerInfo: sender.peerInfo, handshake: handshake)
+        hello.hasLeader = hasLeader
+        hello.peerURLs = sender.asMember.peerURLs
+        return hello
+    }
 }
 
 extension Hello {
@@ -224,6 +237,15 @@ extension Hello {
             case 29: sender.peerInfo.isStopping = try reader.bool(tag)
             case 30: sender.asksToJoin = try reader.bool(tag)
             case 31: hasLeader = try reader.bool(tag)
+            case 32:
+                guard let history = HistorySummary(decoding: try reader.slice(tag)) else { throw Malformed() }
+                sender.peerInfo.history = history
+            case 33: sender.peerInfo.standing.activeVoters = Int(clamping: try reader.uint64(tag))
+            case 34:
+                let number = UInt8(clamping: try reader.uint64(tag))
+                sender.peerInfo.standing.concession = Standing.Concession(rawValue: number) ?? .relayed
+            case 35: sender.peerInfo.standing.isUnused = try reader.bool(tag)
+            case 36: sender.peerInfo.isDamaged = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }

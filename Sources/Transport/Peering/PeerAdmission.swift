@@ -144,6 +144,7 @@ extension RejectionCode {
         switch reason {
         case .otherDirectory: self = .otherDirectory
         case .otherHistory: self = .otherHistory
+        case .removed: self = .removed
         case .oldRelease: self = .productVersion
         case .waiting: self = .waiting
         }

@@ -101,10 +101,13 @@ final class PeerHub: @unchecked Sendable {
     }
 
     func sendHello(as peerInfo: PeerInfo) {
-        let wasWaiting = context.identity.peerInfo.isWaiting
+        let before = context.identity.peerInfo
         context.identity.peerInfo = peerInfo
+        // A peer that has rejected this member may decide otherwise now, or may have to stop serving.
+        let isUrgent = before.isWaiting || (peerInfo.standing.hasLeader && !before.standing.hasLeader)
         for link in links.values {
-            if wasWaiting { link.hurry() } else { link.resendHello() }
+            if isUrgent, before.isWaiting || link.wasRejected { link.hurry() }
+            link.resendHello()
         }
     }
 
@@ -148,9 +151,7 @@ final class PeerHub: @unchecked Sendable {
     func ask(_ hello: Hello, for connection: AcceptedConnection) -> UInt64 {
         lastHandshake += 1
         undecided[lastHandshake] = connection
-        context.inbox.introduced(
-            PeerHello(
-                peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: lastHandshake))
+        context.inbox.introduced(hello.forReplica(handshake: lastHandshake))
         return lastHandshake
     }
 

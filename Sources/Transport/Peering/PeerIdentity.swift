@@ -59,8 +59,9 @@ package struct PeerIdentity: Sendable, Equatable {
         Member(id: memberID, name: shownName, peerURLs: peerURLs.map { printable($0) }, clientURLs: [])
     }
 
-    /// Whether the two know different data directories for the same member.
+    /// Whether the two have different histories, or know different data directories for the same member.
     func contradicts(_ other: PeerIdentity) -> Bool {
+        if let own = peerInfo.history, other.peerInfo.history?.agrees(with: own) == false { return true }
         let known = other.peerInfo.incarnations[memberID] ?? peerInfo.incarnation
         return known != peerInfo.incarnation || peerInfo.incarnations.conflict(with: other.peerInfo.incarnations) != nil
     }

@@ -35,6 +35,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// Why the current handshake fails, and the last rejection that was logged. Each rejection is logged once.
     private var rejection: Rejection?
     private var reportedRejection: String?
+    /// Whether the peer has rejected this member since the last connection.
+    var wasRejected: Bool { reportedRejection != nil }
     /// The hub reports every new peer as unreachable, so this starts as true.
     private var reportedUnreachable = true
     /// Since when the peer has not been a member; nil while it is one.
@@ -236,19 +238,21 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             let rejection = response.rejection
         else { return connection.close("malformed rejection") }
         let (own, peer) = (context.identity, response.sender)
-        var hello = PeerHello(peer: id, peerInfo: peer.peerInfo, handshake: nil)
+        var hello = response.forReplica()
         if rejection.code == .clusterMismatch {
+            hello.peer = id
             hello.isOfOtherCluster = true
             context.inbox.introduced(hello)
         } else if peer.clusterID == own.clusterID, own.memberID == response.targetID, !peer.asksToJoin {
-            // Only the member that was dialled, or its successor, may tell this member to stop. A member that continued
-            // alone with another history of the cluster may not.
+            // Only the member that was dialled, or its successor, may tell this member to stop. The replica decides
+            // whether a member with another history may.
             let mayKnow = peer.memberID == id || peer.peerInfo.knowsLaterMembership(than: own.peerInfo)
             if rejection.code == .removed, mayKnow, !own.contradicts(peer) {
                 stop("this member was removed")
                 return context.wasRemoved(printable(rejection.message))
             }
-            if peer.memberID == id { context.inbox.introduced(hello) }
+            hello.rejection = rejection.code == .removed ? .removed : rejection.code == .otherDirectory ? .otherDirectory : nil
+            if peer.memberID == id || rejection.code == .removed { context.inbox.introduced(hello) }
         }
         let text = "refused by \(response.sender.description): \(printable(rejection.message))"
         self.rejection = Rejection(code: rejection.code, message: text)

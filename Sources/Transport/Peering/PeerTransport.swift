@@ -93,6 +93,11 @@ package final class PeerTransport: Sendable {
         loop.execute { [hub] in hub.respond(handshake, rejection) }
     }
 
+    /// Closes the connection on which a peer sends its messages. The peer then dials again.
+    package func disconnect(_ peer: NodeID) {
+        loop.execute { [hub] in hub.sender(peer)?.connection?.close("it has another history") }
+    }
+
     /// Reports to the other members which plugins this member now runs (`PeerIdentity`).
     package func setPlugins(_ plugins: [String], digest: String) {
         loop.execute { [hub] in hub.updateIdentity { ($0.plugins, $0.pluginDigest) = (plugins, digest) } }

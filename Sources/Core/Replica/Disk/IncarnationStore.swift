@@ -16,6 +16,7 @@ package struct IncarnationStore {
         var incarnations = IncarnationTable()
         let content: [UInt8]?
         do throws(DiskError) { content = try file.read() } catch {
+            if case .system = error.reason { throw error }
             throw RecoveryError(
                 description: "\(error); see \"Other damaged files\" in docs/operating/disaster-recovery.md")
         }

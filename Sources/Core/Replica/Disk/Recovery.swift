@@ -39,6 +39,8 @@ package struct RecoveryOptions {
     package var memberID: NodeID
     /// What this member publishes about itself. Recovery sets its id.
     package var member: Member
+    /// The members that the settings name. Recovery rejects the data directory of another one.
+    package var listedMembers: [WantedMembers.Entry] = []
     package var walDirectory: String
     /// The directory of the incarnation table.
     package var memberDirectory = "/"
@@ -107,6 +109,7 @@ package struct Recovered {
                 discardsDamage: Self.hasOtherVoters(machine, incarnations)
             ) { step in kept.take(step, applied: applied) }
             wal = opened.wal
+            try Self.checkOwner(wal.metadata.memberID, machine.members.isEmpty ? membership?.members ?? [] : machine.members, options)
             tornTail = opened.tornTail
             logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
@@ -134,6 +137,19 @@ package struct Recovered {
             let reason = "it is missing, or older than the start of the log"
             replica.handle(.damaged(.file(options.damage ?? reason)), now: options.now)
         }
+    }
+
+    private static func checkOwner(_ id: NodeID, _ members: [Member], _ options: RecoveryOptions) throws {
+        guard let stored = members.first(where: { $0.id == id }),
+            DirectoryOwner.isCopy(stored, isAlone: members.count == 1, runningAs: options.member, listed: options.listedMembers)
+        else { return }
+        throw RecoveryError(
+            description: """
+                the data directory belongs to member \(String(id, radix: 16)) (\(stored.name)) at \
+                \(stored.peerURLs.joined(separator: ",")), but this process is \(options.member.name) at \
+                \(options.member.peerURLs.joined(separator: ",")). A copy of another member's directory must not vote; see \
+                "A volume was cloned" in \(MemberView.mistakesPage)
+                """)
     }
 
     /// Whether other members hold what this one has acknowledged. Without any state, only its earlier handshakes say so.
@@ -226,6 +242,7 @@ package struct Recovered {
         let base = RaftLog.bootstrap
         machine.found(members: members, index: base.snapshotIndex, term: base.snapshotTerm)
         machine.confState = ConfState(voters: members.map(\.id)).encoded()
+        machine.history = HistoryIdentity(.bootstrap)
         if let pending = machine.freeze() {
             try host.commit(pending)
             if let records = pending.records { machine.store.release(records) }
@@ -258,6 +275,11 @@ package struct Recovered {
         }
         var configuration = options.raft
         configuration.id = id
+        if !options.replica.clusterVersion.isEmpty {
+            // The tag makes the entry differ from that of any other leader of the same term (`TermStarts`).
+            let tag = EntryTag(run: options.run, number: 0)
+            configuration.firstEntry = Command.tagged(Command.clusterVersion(options.replica.clusterVersion), tag: tag.bytes)
+        }
         let state = wal.hardState
         var raft = try RaftCore(
             configuration: configuration,

@@ -64,17 +64,19 @@ package struct Effects: Sendable {
     /// The store's revision after a snapshot was installed. The revisions before it were not applied here entry by
     /// entry; watchers read them from history.
     package var restoredRevision: Int64?
-    /// Compute the hash of the store at this compaction and report `compactionHashed`.
-    package var hashCompaction: Int64?
-    /// Compute this hash of the store and report `historyHashed`, unless a later compaction prevents it.
-    package var hashHistory: HistoryHashRequest?
+    /// Compute this hash of the store and report `historyHashed`, unless a later compaction or damage prevents it.
+    package var hashHistory: HistoryHashJob?
+    /// A snapshot is about to repair this member. If the disk lacks room for it, delete the files of earlier repairs.
+    package var makeRoomForRepair = false
     /// Log events for the operator, in the order in which they happened.
     package var logEvents: [NodeLogEvent] = []
     /// How far the followers are behind, while this member is the leader. Set when it has changed; empty after this
     /// member stops leading.
     package var followerLag: [FollowerLag]?
-    /// A warning for the operator, for example about a rejected message.
-    package var complaint: String?
+    /// Warnings for the operator, for example about a rejected message.
+    package var warnings: [String] = []
+    /// Whether `Replica.advice` has changed.
+    package var isAdviceChanged = false
     /// Why this process must stop at once. The host must not carry out any other effect.
     package var fatal: String?
     /// The host may stop: leadership has been transferred, or no other member could take it.
@@ -90,18 +92,11 @@ package struct Effects: Sendable {
             !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !responses.isEmpty
                 || softState != nil || peers != nil || commit != nil || release != nil
                 || !snapshots.isEmpty || snapshotPace != nil || unusedSnapshot != nil || install != nil
-                || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
+                || restoredRevision != nil || makeRoomForRepair || isAdviceChanged || followerLag != nil || !warnings.isEmpty
                 || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
                 || interruptDefragmentation || hashHistory != nil
         }
     }
-}
-
-/// The hash of the history from `compactRevision` to `revision`, for one round of comparison.
-package struct HistoryHashRequest: Sendable, Equatable {
-    package var round: Int64
-    package var revision: Int64
-    package var compactRevision: Int64
 }
 
 /// What the log may delete, because the backend holds everything up to `applied`.

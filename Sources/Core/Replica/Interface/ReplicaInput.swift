@@ -54,10 +54,8 @@ package enum ReplicaInput: Sendable {
     case snapshotInterrupted(to: NodeID, reusedBytes: UInt64)
     /// The rebuild requested by `Effects.defragment` has ended.
     case defragmented(DefragmentationOutcome)
-    /// The hash requested by `Effects.hashCompaction`.
-    case compactionHashed(compactRevision: Int64, hash: UInt32)
     /// The hash requested by `Effects.hashHistory`.
-    case historyHashed(round: Int64, hash: UInt32)
+    case historyHashed(HistoryHashJob, hash: UInt32)
     /// The host has found damage in the backend. Reads through the store report theirs to the store instead.
     case damaged(Damage)
     /// The host has verified the whole backend and found no damage.

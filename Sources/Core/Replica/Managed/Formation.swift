@@ -47,9 +47,12 @@ package struct Formation: Sendable {
     /// The leader may add an id and remove it again before the process hears of it. That id can never return.
     package static let roundsPerID = 64
 
+    /// Stands for the cluster of a data directory that is too damaged to name it.
+    package static let unknownCluster = UInt64.max
+
     package var wanted: WantedMembers
     package private(set) var request: JoinRequest
-    /// The cluster from which this process was removed; nil if its data directory is empty.
+    /// The cluster of the data that this process can no longer use; nil if its data directory is empty.
     private let formerCluster: UInt64?
     /// False for good once anything shows that the cluster has existed.
     private var mayFound: Bool
@@ -107,7 +110,7 @@ package struct Formation: Sendable {
             // The address of a spare may belong to an unrelated cluster.
             guard listed.contains(url) || urls.contains(where: request.peerURLs.contains) else { continue }
             known.formUnion(urls)
-            if let formerCluster, formerCluster != clusterID {
+            if let formerCluster, formerCluster != clusterID, formerCluster != Self.unknownCluster {
                 obstacles.append(.otherCluster(clusterID))
             } else if hasLeader {
                 obstacles.append(theirs.size > position ? .admission : .notWantedYet(size: theirs.size))

@@ -3,6 +3,9 @@
 // The members' configurations change one after the other, so no single one is obeyed. A member is added only if a
 // majority of the voters wants it. A member is removed for a smaller size only if a majority and all voters that stay
 // agree. Two leaders with different configurations therefore do not undo each other's work.
+//
+// A shrink takes copies of the data out of service. So a voter that is down counts as one that disagrees, and the members
+// that stay must first prove that their copies are intact.
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -19,6 +22,8 @@ struct MembershipPlan {
         /// Whether it has announced that it will stop. Its configuration may be outdated for good.
         var isStopping = false
         var wanted = WantedMembers.Summary()
+        /// Whether it has verified its whole database for this shrink, and has the same data as the others.
+        var isVerified = true
 
         var id: NodeID { member.id }
         var isHealthy: Bool { isReachable && isCaughtUp }
@@ -28,6 +33,8 @@ struct MembershipPlan {
         case add(JoinRequest)
         case promote(NodeID)
         case remove(NodeID, Reason)
+        /// The members must verify their databases before a voter is removed.
+        case verify
         /// The leader is the last member that must go, and its successor removes it.
         case handOver(to: NodeID)
     }
@@ -47,6 +54,8 @@ struct MembershipPlan {
     var requests: [Int: JoinRequest] = [:]
     /// Whether the learner has been silent for so long that others should not wait for it.
     var isLearnerStalled = false
+    /// Whether the members have different data, and nobody knows who is right.
+    var doMembersDiffer = false
 
     /// Nil if there is nothing to do, or nothing that is safe.
     var nextStep: Step? {
@@ -111,13 +120,24 @@ struct MembershipPlan {
         let summary = wanted.summary(ofFirst: size)
         let staying = electorate.filter { stays($0, at: size) }
         return !staying.isEmpty && staying.allSatisfy { $0.wanted == summary }
-            && isQuorum(electorate) { $0.wanted == summary }
+            && isQuorum(voters.filter { !$0.isStopping }) { $0.isReachable && $0.wanted == summary }
+    }
+
+    private var agreedSize: Int? {
+        Set(electorate.map(\.wanted.size)).filter { (1...wanted.size).contains($0) }.sorted().first(where: isAgreed)
+    }
+
+    /// Whether the voters agree on a size that leaves some member out.
+    var wantsToShrink: Bool { agreedSize.map { size in members.contains { !stays($0, at: size) } } ?? false }
+
+    private func areStayingMembersVerified(at size: Int) -> Bool {
+        let staying = voters.filter { stays($0, at: size) }
+        return isQuorum(staying, \.isVerified) && staying.allSatisfy { $0.isVerified || !$0.isReachable }
     }
 
     /// Learners go first, then voters that are down, then followers from the end of the list.
     private var shrinking: Step? {
-        let sizes = Set(electorate.map(\.wanted.size)).filter { (1...wanted.size).contains($0) }
-        guard let size = sizes.sorted().first(where: isAgreed) else { return nil }
+        guard !doMembersDiffer, let size = agreedSize else { return nil }
         func rank(_ observed: Observed) -> (Int, Int) {
             let group = observed.member.isLearner ? 0 : !observed.isReachable ? 1 : observed.id != leader ? 2 : 3
             return (group, -(wanted.position(of: observed.member) ?? .max))
@@ -125,7 +145,7 @@ struct MembershipPlan {
         guard let next = members.filter({ !stays($0, at: size) }).min(by: { rank($0) < rank($1) }),
             let step = removal(of: next, .unwanted(size: size))
         else { return nil }
-        if next.id != leader { return step }
+        if next.id != leader { return next.member.isLearner || areStayingMembersVerified(at: size) ? step : .verify }
         return electorate.first { stays($0, at: size) && $0.isCaughtUp }.map { .handOver(to: $0.id) }
     }
 }

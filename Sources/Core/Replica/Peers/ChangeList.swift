@@ -59,3 +59,21 @@ package struct ChangeList: Sendable, Equatable {
         }
     }
 }
+
+/// A membership change as a log entry holds it.
+struct LoggedChange {
+    /// Nil if the entry is malformed. Its Raft part and its list must describe the same changes.
+    let change: ConfigChange?
+    let tag: EntryTag?
+    /// Nil for the entry that leaves a joint configuration.
+    let list: ChangeList?
+
+    init(_ entry: Entry) {
+        let decoded = try? ConfigChange(decoding: entry.data)
+        let list = decoded.flatMap { ChangeList(decoding: $0.context.dropFirst(EntryTag.size)) }
+        let isSound = decoded.map { $0.isLeaveJoint ? list == nil : list?.steps == $0.changes } ?? false
+        change = isSound ? decoded : nil
+        tag = decoded.flatMap { EntryTag($0.context) }
+        self.list = list
+    }
+}

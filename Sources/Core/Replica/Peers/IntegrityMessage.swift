@@ -1,21 +1,64 @@
 import MoonraftRaftCore
 
-/// A message that compares the members' data or repairs a member. It is sent only to members that have announced
-/// `Command.Kind.repairs`.
+/// The leader asks a member for the hash of its data directly after the entry at `index`.
+package struct HashRequest: Sendable, Equatable {
+    /// How much a member reads. Each depth includes those before it. The numbers are part of the peer protocol.
+    package enum Depth: UInt8, Comparable, Sendable {
+        /// The running hash of the live keys, which costs nothing.
+        case state
+        /// Every record, old versions included.
+        case history
+        /// The member also verifies every page of its database before it responds.
+        case file
+
+        package static func < (left: Depth, right: Depth) -> Bool { left.rawValue < right.rawValue }
+    }
+
+    /// The leader's time. It identifies the round, also against those of earlier terms and runs.
+    package var round: UInt64
+    package var index: LogIndex
+    package var depth: Depth
+    /// The last round in which the whole histories of all voters were equal; 0 if there was none.
+    package var agreedRound: UInt64
+
+    package init(round: UInt64, index: LogIndex, depth: Depth, agreedRound: UInt64 = 0) {
+        self.round = round
+        self.index = index
+        self.depth = depth
+        self.agreedRound = agreedRound
+    }
+}
+
+/// A member's response to a `HashRequest`.
+package struct HashReport: Sendable, Equatable {
+    package var round: UInt64
+    package var hash: UInt64
+    /// See `StateMachine.origin`.
+    package var origin: NodeID
+
+    package init(round: UInt64, hash: UInt64, origin: NodeID) {
+        self.round = round
+        self.hash = hash
+        self.origin = origin
+    }
+}
+
+/// A message that compares the members' data or repairs a member.
 package struct IntegrityMessage: Sendable, Equatable {
     package var from: NodeID
     package var to: NodeID
     package var body: Body
 
     package enum Body: Sendable, Equatable {
-        /// The leader asks for the running hash directly after the entry at `index`, and perhaps for that of the history.
-        case hashRequest(round: Int64, index: LogIndex, includesHistory: Bool)
-        case hash(round: Int64, hash: UInt32)
-        case historyHash(round: Int64, hash: UInt32)
+        /// Sent only to members that have announced `Command.Kind.beginHistory`.
+        case hashRequest(HashRequest)
+        case hashReport(HashReport)
         /// The leader reports that the receiver's hash differs from that of the majority.
         case diverged
         /// A damaged member asks the leader for a snapshot at this index or a later one.
         case repairRequest(index: LogIndex)
+        /// A hash or a request for one from a release before 0.6. It is ignored.
+        case obsolete
     }
 
     package init(from: NodeID, to: NodeID, body: Body) {
@@ -30,23 +73,25 @@ extension IntegrityMessage.Body {
     var kind: PeerMessage.Kind {
         switch self {
         case .hashRequest: .hashRequest
-        case .hash: .hash
-        case .historyHash: .historyHash
+        case .hashReport: .hashReport
         case .diverged: .diverged
         case .repairRequest: .repairRequest
+        case .obsolete: .oldHash
         }
     }
 
     func encode(_ writer: inout PeerWriter) {
         switch self {
-        case .hashRequest(let round, let index, let includesHistory):
-            writer.signed(round)
-            writer.varint(index)
-            writer.bool(includesHistory)
-        case .hash(let round, let hash), .historyHash(let round, let hash):
-            writer.signed(round)
-            writer.varint(UInt64(hash))
-        case .diverged: break
+        case .hashRequest(let request):
+            writer.varint(request.round)
+            writer.varint(request.index)
+            writer.byte(request.depth.rawValue)
+            writer.varint(request.agreedRound)
+        case .hashReport(let report):
+            writer.varint(report.round)
+            writer.varint(report.hash)
+            writer.fixed64(report.origin)
+        case .diverged, .obsolete: break
         case .repairRequest(let index): writer.varint(index)
         }
     }
@@ -54,14 +99,17 @@ extension IntegrityMessage.Body {
     init(_ kind: PeerMessage.Kind, _ reader: inout PeerReader) throws(PeerMessageError) {
         switch kind {
         case .hashRequest:
-            self = .hashRequest(
-                round: try reader.signed(), index: try reader.varint(), includesHistory: try reader.bool())
-        case .hash, .historyHash:
-            let round = try reader.signed()
-            guard let hash = UInt32(exactly: try reader.varint()) else { throw .numberTooLarge }
-            self = kind == .hash ? .hash(round: round, hash: hash) : .historyHash(round: round, hash: hash)
+            let (round, index) = (try reader.varint(), try reader.varint())
+            guard let depth = HashRequest.Depth(rawValue: try reader.byte()) else { throw .numberTooLarge }
+            self = .hashRequest(HashRequest(round: round, index: index, depth: depth, agreedRound: try reader.varint()))
+        case .hashReport:
+            self = .hashReport(
+                HashReport(round: try reader.varint(), hash: try reader.varint(), origin: try reader.fixed64()))
         case .diverged: self = .diverged
         case .repairRequest: self = .repairRequest(index: try reader.varint())
+        case .oldCompactionHash, .oldHashRequest, .oldHash, .oldHistoryHash:
+            while reader.remaining > 0 { _ = try reader.byte() }
+            self = .obsolete
         default: throw .unknownKind(kind.rawValue)
         }
     }

@@ -37,13 +37,12 @@
 //   25 lease renewed      b isKnown, n time to live in seconds when known
 //   26 lease time to live b isKnown; when known: n granted, b isPrimary, n remaining when primary, data* keys
 //
-//   32 compaction report  n compact revision, n hash
-//
-//   40 hash request       n round, n index, b includesHistory
-//   41 hash               n round, n hash
 //   42 diverged
 //   43 repair request     n index
-//   44 history hash       n round, n hash
+//   45 hash request       n round, n index, byte depth, n agreedRound
+//   46 hash report        n round, n hash, id origin
+//
+//   32, 40, 41 and 44 are the hashes of releases before 0.6. They are ignored.
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -75,7 +74,7 @@ extension PeerMessage {
             }
         case .response(let response):
             if case .leaseTimeToLive(let status?) = response.body { bound += Self.bound(status.keys) }
-        case .report, .integrity: break
+        case .integrity: break
         }
         return bound
     }
@@ -98,9 +97,6 @@ extension PeerMessage {
             Self.encode(message.body, &writer)
         case .request(let request): Self.encode(request, &writer)
         case .response(let response): Self.encode(response, &writer)
-        case .report(let report):
-            writer.signed(report.compactRevision)
-            writer.varint(UInt64(report.hash))
         case .integrity(let message): message.body.encode(&writer)
         }
         return writer.count
@@ -128,11 +124,6 @@ extension PeerMessage {
             self = .raft(Message(from: from, to: to, term: term, body: body))
         case .request: self = .request(try Self.request(kind, from, to, &reader))
         case .response: self = .response(try Self.response(kind, from, to, &reader))
-        case .report:
-            let revision = try reader.signed()
-            guard let hash = UInt32(exactly: try reader.varint()) else { throw .numberTooLarge }
-            self = .report(
-                CompactionReport(from: from, to: to, compactRevision: revision, hash: hash))
         case .integrity: self = .integrity(IntegrityMessage(from: from, to: to, body: try .init(kind, &reader)))
         }
         guard reader.remaining == 0 else { throw .trailingBytes(reader.remaining) }
@@ -140,15 +131,16 @@ extension PeerMessage {
 
     // MARK: Kinds
 
-    enum Family { case raft, request, response, report, integrity }
+    enum Family { case raft, request, response, integrity }
 
     enum Kind: UInt8 {
         case voteRequest = 1, voteResponse, append, appendAccepted, appendRejected, heartbeat
         case heartbeatResponse, snapshot, newerTerm, timeoutNow, readRequest, readResponse
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
         case rejected = 24, leaseRenewed, leaseStatus
-        case report = 32
-        case hashRequest = 40, hash, diverged, repairRequest, historyHash
+        case diverged = 42, repairRequest
+        case hashRequest = 45, hashReport
+        case oldCompactionHash = 32, oldHashRequest = 40, oldHash = 41, oldHistoryHash = 44
 
         var family: Family {
             switch self {
@@ -157,8 +149,7 @@ extension PeerMessage {
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
-            case .report: .report
-            case .hashRequest, .hash, .diverged, .repairRequest, .historyHash: .integrity
+            case .hashRequest, .hashReport, .diverged, .repairRequest, .oldCompactionHash, .oldHashRequest, .oldHash, .oldHistoryHash: .integrity
             }
         }
     }
@@ -193,7 +184,6 @@ extension PeerMessage {
             case .leaseRenewed: .leaseRenewed
             case .leaseTimeToLive: .leaseStatus
             }
-        case .report: .report
         case .integrity(let message): message.body.kind
         }
     }

@@ -13,7 +13,6 @@ package enum PeerMessage: Sendable, Equatable {
     case raft(Message)
     case request(PeerRequest)
     case response(PeerResponse)
-    case report(CompactionReport)
     case integrity(IntegrityMessage)
 
     package var from: NodeID {
@@ -21,7 +20,6 @@ package enum PeerMessage: Sendable, Equatable {
         case .raft(let message): message.from
         case .request(let request): request.from
         case .response(let response): response.from
-        case .report(let report): report.from
         case .integrity(let message): message.from
         }
     }
@@ -31,7 +29,6 @@ package enum PeerMessage: Sendable, Equatable {
         case .raft(let message): message.to
         case .request(let request): request.to
         case .response(let response): response.to
-        case .report(let report): report.to
         case .integrity(let message): message.to
         }
     }
@@ -96,20 +93,5 @@ package struct PeerResponse: Sendable, Equatable {
         self.number = number
         self.count = count
         self.body = body
-    }
-}
-
-/// A member's hash after a compaction, for the leader to compare.
-package struct CompactionReport: Sendable, Equatable {
-    package var from: NodeID
-    package var to: NodeID
-    package var compactRevision: Int64
-    package var hash: UInt32
-
-    package init(from: NodeID, to: NodeID, compactRevision: Int64, hash: UInt32) {
-        self.from = from
-        self.to = to
-        self.compactRevision = compactRevision
-        self.hash = hash
     }
 }

@@ -2,11 +2,12 @@
 
 import MoonraftRaftCore
 
-/// The leader as this member last knew it. Only the log for the operator depends on it.
+/// The leader as this member last knew it.
 struct Leadership {
     private var leader: NodeID?
     private var term: Term = 0
-    private var leaderlessSince: UInt64
+    /// When the last leader was lost, or the process began.
+    private(set) var leaderlessSince: UInt64
     /// The member whose message raised the term, and the member to which this leader was then transferring leadership.
     private var termRaised: (by: NodeID, target: NodeID?)?
     /// When the leader was last heard. Saved before its connection was lost.

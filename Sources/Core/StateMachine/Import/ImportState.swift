@@ -37,9 +37,8 @@ package struct ImportState: Equatable, Sendable {
 }
 
 extension Command.Kind {
-    /// Whether the command changes state that a migration imports. Members, alarms and the cluster version are not
-    /// imported.
-    var isStoppedByImport: Bool {
+    /// Whether the command changes keys, leases, users or roles. That is what a migration imports.
+    package var changesClientData: Bool {
         switch self {
         case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .authEnable, .authDisable,
             .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete,

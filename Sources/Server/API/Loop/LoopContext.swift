@@ -46,8 +46,6 @@ final class LoopContext {
     var term: UInt64 { status.term.load(ordering: .relaxed) }
 
     /// Whether this member is a learner. A learner serves only the methods with ``Method/isServedByLearner``.
-    var isRepairing: Bool { status.isRepairing.load(ordering: .acquiring) }
-
     /// The status that a client gets for an error. Damaged data is lost only on a sole voter. Any other member is about to
     /// repair it, and clients repeat a request elsewhere only after UNAVAILABLE.
     func shown(_ error: RPCStatus) -> RPCStatus {

@@ -170,9 +170,9 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether the method is served during an import from etcd: membership calls, and the calls that `moonctl migrate`
+    /// Whether the method is served while the cluster has no data for clients (`Serving.Level`): membership calls, and the calls that `moonctl migrate`
     /// needs. Nobody may see the data until the users and roles are final.
-    var isServedWhileImporting: Bool {
+    var isAdministration: Bool {
         switch self {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,

@@ -134,17 +134,23 @@ extension RPCStatus {
     static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
     static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)
     static let requestTooLarge = RPCStatus(.requestTooLarge as NodeError)
-    static let repairing = RPCStatus(.unavailable, "moonraft: this member is repairing its database; use another one")
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }
 
 extension RPCStatus {
-    init(_ hold: ClientHold) {
-        switch hold {
+    /// Why a member serves no clients; nil if it does.
+    init?(_ serving: Serving) {
+        switch serving {
+        case .yes: return nil
         case .forming: self.init(.unavailable, "moonraft: the new cluster waits for a majority of its members")
-        case .claimed: self.init(.unavailable, "moonraft: another cluster counts this member as its own; see the log")
-        case .migration: self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd")
+        case .awaitingMigration: self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd")
+        case .importing: self.init(ApplyError.importing)
+        case .awaitingRevision: self.init(.unavailable, "moonraft: the restored cluster waits for its first leader")
+        case .repairing: self.init(.unavailable, "moonraft: this member is repairing its database; use another one")
+        case .stalled: self.init(.unavailable, "moonraft: this member has stopped applying, probably because its disk hangs; use another one")
+        case .otherHistory: self.init(.unavailable, "moonraft: this member belongs to another history than its cluster; use another one")
+        case .evicted: self.init(.unavailable, "moonraft: this member no longer belongs to its cluster; use another one")
         }
     }
 }

@@ -115,6 +115,7 @@ extension Command.Kind {
         case .leaseGrant: "LeaseGrant"
         case .leaseRevoke: "LeaseRevoke"
         case .leaseCheckpoint: "LeaseCheckpoint"
+        case .beginHistory: "BeginHistory"
         case .alarm: "Alarm"
         case .memberUpdate: "ClusterMemberAttrSet"
         case .clusterVersion: "ClusterVersionSet"

@@ -111,8 +111,8 @@ final class HTTPEndpoints {
         if query.first("serializable") == "true" {
             return respondToHealthCheck(responder, reason: readLocally())
         }
-        if context.isRepairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
-        if let hold = status.clientHold { return respondToHealthCheck(responder, reason: RPCStatus(hold).message) }
+        if status.serving == .repairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
+        if let obstacle { return respondToHealthCheck(responder, reason: obstacle) }
         if status.isDamaged.load(ordering: .relaxed) && !excluded.contains("CORRUPT") {
             return respondToHealthCheck(responder, reason: "DATABASE DAMAGED")
         }
@@ -143,10 +143,20 @@ final class HTTPEndpoints {
 
     /// Calls `body` with nil if a linearizable read is possible, otherwise with an error message.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
-        if let hold = context.status.clientHold { return body(RPCStatus(hold).message) }
+        if let obstacle { return body(obstacle) }
+        // A member that has lost its quorum says so at once, and names the way out.
+        if let advice = context.status.advice.withLock({ $0 }), !context.status.hasLeader {
+            return body("\(RPCStatus.noLeader.message); \(advice)")
+        }
         if context.isReadable(serializable: false) { return body(nil) }
-        if context.isRepairing { return body(RPCStatus.repairing.message) }
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }
+    }
+
+    /// Why this member is not ready for clients, and what an operator can do; nil if it is.
+    private var obstacle: String? {
+        let serving = context.status.serving
+        guard !serving.isReady, let status = RPCStatus(serving) else { return nil }
+        return [status.message, context.status.advice.withLock { $0 }].compactMap(\.self).joined(separator: "; ")
     }
 
     private func respondToHealthCheck(_ responder: HTTPResponder, reason: String) {
@@ -247,7 +257,7 @@ final class HTTPEndpoints {
 
     /// Why the data cannot be trusted; nil when it can.
     private var corruption: String? {
-        if context.isRepairing { return "the database is damaged, and this member is repairing it" }
+        if context.status.serving == .repairing { return "the database is damaged, and this member is repairing it" }
         if context.status.isDamaged.load(ordering: .relaxed) { return "the database is damaged; see the log" }
         return context.status.hasCorruptAlarm ? "alarm activated: CORRUPT" : nil
     }

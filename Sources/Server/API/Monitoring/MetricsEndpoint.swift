@@ -130,10 +130,13 @@ enum MetricsEndpoint {
             "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",
             Double(status.hashComparisons.load(ordering: .relaxed)))
         out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")
-        for (type, stands) in [
-            (AlarmType.noSpace, status.hasNoSpaceAlarm), (.corrupt, status.hasCorruptAlarm),
-        ] {
-            out.sample("moonraft_alarms", labels: [("type", type.wireName)], stands ? 1 : 0)
+        for type in [AlarmType.noSpace, .corrupt] {
+            let isActive = status.activeAlarms.withLock { $0.contains { $0.type == type } }
+            out.sample("moonraft_alarms", labels: [("type", type.wireName)], isActive ? 1 : 0)
+        }
+        out.family("moonraft_serving", .gauge, "1 for the state of this member: it serves clients, or why it does not.")
+        for state in Serving.allCases {
+            out.sample("moonraft_serving", labels: [("state", state.name)], state == status.serving ? 1 : 0)
         }
         out.single(
             "etcd_server_leader_changes_seen_total", .counter,

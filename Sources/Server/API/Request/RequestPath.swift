@@ -58,20 +58,15 @@ final class RequestPath {
         return RPCStatus(ApplyError.tooManyOperations)
     }
 
-    /// Checks role and metadata. Rejects all calls during a repair, methods that a learner does not serve, calls that require a leader when none
+    /// Checks role and metadata. Rejects calls that this member does not serve in its state, methods that a learner does not serve, calls that require a leader when none
     /// is known, and malformed client versions.
     func rejection(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
-        if context.isRepairing {
-            context.loop.checkAvailabilitySoon()
-            return .repairing
-        }
-        if context.isLearner, method?.isServedByLearner != true { return .notForLearner }
-        if context.node.store.isSealed, method?.isServedWhileImporting != true {
-            return RPCStatus(ApplyError.importing)
-        }
-        if let hold = context.status.clientHold, method?.isServedWhileImporting != true { return RPCStatus(hold) }
+        let serving = context.status.serving
+        if serving.level == .nothing { context.loop.checkAvailabilitySoon() }
+        if serving.level != .nothing, context.isLearner, method?.isServedByLearner != true { return .notForLearner }
+        if let status = RPCStatus(serving), serving.level == .nothing || method?.isAdministration != true { return status }
         // The leader watch holds streams for a moment before it rejects them.
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }

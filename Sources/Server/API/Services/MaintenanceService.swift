@@ -80,13 +80,13 @@ final class MaintenanceService {
 
     /// Returns the part of a value that members compare, or nil to skip the key. The applied index changes with every
     /// election and restart, and the remaining time of leases changes all the time, so neither is compared (etcd
-    /// server/storage/schema/bucket.go, DefaultIgnores).
+    /// server/storage/schema/bucket.go, DefaultIgnores). Neither is what a member records about its own copy.
     private static func compared(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
     ) -> UnsafeRawBufferPointer? {
         switch bucket {
         case .meta:
-            let passing = [StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock]
+            let passing = [StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock, StateKey.termStarts, StateKey.origin]
             return passing.contains { key.elementsEqual($0.utf8) } ? nil : value
         case .lease: return StoredState.leaseWithoutTimeLeft(value)
         default: return value

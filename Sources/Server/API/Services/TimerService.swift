@@ -46,7 +46,7 @@ final class TimerService {
         var delay = Self.longestSleep
         defer { if !context.isStopping { wake(in: delay) } }
         guard context.status.leader.load(ordering: .relaxed) == context.node.memberID, !context.isStopping,
-            !context.isRepairing, !context.node.store.isSealed
+            context.status.serving == .yes
         else { return }
         gate.refreshIfReloaded()
         if generation != gate.generation { (generation, failures) = (gate.generation, [:]) }

@@ -104,6 +104,8 @@ final class EtcdExport {
             try writer.put(key: key, value: value)
             return true
         case .cluster where key.elementsEqual(StateKey.clusterVersion.utf8): return true
+        // etcd does not know this type, and could not clear it.
+        case .alarm where (try? Alarm(key))?.type == .otherHistory: return true
         case .lease: changed = EtcdRecords.lease(value, clock: leaseClock)
         case .members: changed = (try? Member(value)).map(EtcdBuckets.json)
         default: changed = [UInt8](value)

@@ -124,8 +124,8 @@ package final class BackupThread: Sendable {
             // While members differ, this one may have the wrong data, which must not replace good backups.
             guard let left = plan.secondsLeft(at: now, since: memory.since), !node.status.hasCorruptAlarm
             else { return Self.checkSeconds }
-            // A copy of data that is still being imported from etcd could not be restored.
-            if node.store.isSealed { return min(options.intervalSeconds, Self.checkSeconds) }
+            // What no client may read is not worth a backup, and a copy of an unfinished import could not be restored.
+            if node.status.serving != .yes { return min(options.intervalSeconds, Self.checkSeconds) }
             if left > 0 { return min(left, Self.checkSeconds) }
             try make(plan, at: now, &memory)
             return 1

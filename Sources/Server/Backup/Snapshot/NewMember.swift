@@ -15,6 +15,8 @@ struct NewMember {
     /// The log after the applied entry. An empty command changes nothing.
     var entries: [(term: UInt64, command: [UInt8])] = []
     var hardState = WALHardState()
+    /// The history that begins here. The first leader assigns its id.
+    var history = HistoryIdentity(.etcdImport)
 
     var lastIndex: UInt64 { meta.appliedIndex &+ UInt64(entries.count) }
     var lastTerm: UInt64 { entries.last?.term ?? meta.appliedTerm }
@@ -48,6 +50,9 @@ struct NewMember {
     private func writeState(to backend: Backend) throws(BackendError) {
         var meta = meta
         meta.forcedMembershipIndex = 0
+        meta.history = history
+        meta.termStarts = TermStarts()
+        meta.origin = 0
         meta.confState = ConfState(
             voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
         ).encoded()

@@ -22,8 +22,13 @@ import MoonraftStorage
 
 /// One restore, with its settings.
 package struct SnapshotRestore {
-    /// More revisions than a busy cluster writes in years. Leaves room for nine billion restores.
-    package static let defaultRevisionBump: UInt64 = 1_000_000_000
+    /// How far a restore raises the revision. Everything below the result is marked as compacted.
+    package enum RevisionBump: Equatable, Sendable {
+        /// Above every revision that the cluster or an earlier restore has used (`RestoredRevision`).
+        case clock
+        /// 0 keeps the revisions and the history.
+        case amount(UInt64)
+    }
 
     /// A backup, or a data directory of etcd.
     package var snapshot: String
@@ -33,9 +38,9 @@ package struct SnapshotRestore {
     /// All members of the new cluster by name, including this one.
     package var members: [(name: String, peerURLs: [String])]
     package var clusterToken: String
-    /// Added to the revision; the result is marked as compacted. 0 changes neither. Nil: the default for our own
-    /// backups, and 0 for a file from etcd. A migrated cluster keeps its revisions, as with etcdutl.
-    package var revisionBump: UInt64?
+    /// Nil: `clock` for our own backups, and none for a file from etcd. A migrated cluster keeps its revisions, as with
+    /// etcdutl.
+    package var revisionBump: RevisionBump?
     package var skipsDigest = false
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
@@ -58,7 +63,10 @@ package struct SnapshotRestore {
         package let memberID: UInt64
         package let revision: Int64
         package let totalKeys: Int
-        package let revisionBump: UInt64
+        /// Whether the revision was raised, and everything below it is compacted.
+        package let isCompacted: Bool
+        /// Whether the first leader raises the revision further.
+        package let isRaisedLater: Bool
         package let isFromEtcd: Bool
         /// Entries of etcd's log that are not in its database. The first start applies them.
         package let laterEntries: Int
@@ -90,12 +98,12 @@ package struct SnapshotRestore {
         if !skipsDigest, etcdDirectory == nil { try file.checkDigest() }
         let report = try file.inspect()
         let commands = try Self.laterCommands(etcdDirectory, file, report)
-        if etcdDirectory != nil, let revisionBump, revisionBump > 0 {
+        if etcdDirectory != nil, let revisionBump, revisionBump != .amount(0) {
             throw SnapshotError(
                 "--bump-revision is for snapshots. A data directory lacks no revision, so none is skipped")
         }
-        let bump = revisionBump ?? (report.isFromEtcd || etcdDirectory != nil ? 0 : Self.defaultRevisionBump)
-        let meta = try bootstrapMeta(report.meta, revisionBump: bump)
+        let bump = revisionBump ?? (report.isFromEtcd || etcdDirectory != nil ? .amount(0) : .clock)
+        let meta = try bootstrapMeta(report.meta, bump: bump)
 
         var clusterID = Identity.clusterID(memberIDs: voters.map(\.id))
         if etcdDirectory != nil, voters.count > 1 {
@@ -104,6 +112,7 @@ package struct SnapshotRestore {
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
+        member.history = meta.history.restored()
         if !commands.isEmpty {
             // All members get the same entries, so they count as committed.
             member.entries = commands.map { (meta.appliedTerm, $0) }
@@ -118,7 +127,8 @@ package struct SnapshotRestore {
         }
         return Outcome(
             clusterID: clusterID, memberID: own.id, revision: meta.currentRevision,
-            totalKeys: report.totalKeys, revisionBump: bump, isFromEtcd: report.isFromEtcd, laterEntries: commands.count
+            totalKeys: report.totalKeys, isCompacted: bump != .amount(0), isRaisedLater: meta.history.owesRevision,
+            isFromEtcd: report.isFromEtcd, laterEntries: commands.count
         )
     }
 
@@ -147,21 +157,28 @@ package struct SnapshotRestore {
     }
 
     /// The `meta` of a member that has applied only the bootstrap entry.
-    private func bootstrapMeta(_ old: StoredMeta, revisionBump: UInt64) throws(SnapshotError) -> StoredMeta {
+    private func bootstrapMeta(_ old: StoredMeta, bump: RevisionBump) throws(SnapshotError) -> StoredMeta {
         var meta = old
         meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
         meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
-        if revisionBump > 0 {
-            let bump = Int64(exactly: revisionBump)
-            let (sum, overflow) = old.currentRevision.addingReportingOverflow(bump ?? .max)
-            guard bump != nil, !overflow, sum <= Int64.max / 2 else {
-                throw SnapshotError(
-                    "--bump-revision \(revisionBump) on top of revision \(old.currentRevision) leaves no "
-                        + "room for new revisions")
-            }
-            meta.currentRevision = sum
-            meta.scheduledCompactRevision = sum
+        meta.history.owesRevision = false
+        switch bump {
+        case .amount(0): return meta
+        case .amount(let amount):
+            meta.currentRevision = old.currentRevision.addingReportingOverflow(Int64(clamping: amount)).partialValue
+        case .clock where members.count == 1:
+            meta.currentRevision = RestoredRevision.after(old.currentRevision, at: wallClockNanoseconds() / 1_000)
+        case .clock:
+            // The members are restored at different times, and must all begin with the same revision.
+            meta.currentRevision = old.currentRevision.addingReportingOverflow(1).partialValue
+            meta.history.owesRevision = true
         }
+        guard meta.currentRevision > old.currentRevision, meta.currentRevision < RestoredRevision.limit else {
+            throw SnapshotError(
+                "a higher revision on top of revision \(old.currentRevision) leaves no room for new revisions below 2^53; "
+                    + "choose a smaller --bump-revision")
+        }
+        meta.scheduledCompactRevision = meta.currentRevision
         return meta
     }
 }

@@ -399,6 +399,9 @@ package struct LogEventLine: Sendable {
             "writes are rejected: compact, or raise storage.quota, then run moonctl alarm disarm"
         case .corrupt:
             "writes are rejected, because the members' data differ: replace this member, then run moonctl alarm disarm"
+        case .otherHistory:
+            "this member has writes that the cluster lacks, and may have their only copy. The cluster goes on without it. "
+                + "See \"Two histories\" in docs/operating/after-a-mistake.md, then run moonctl alarm disarm"
         }
     }
 

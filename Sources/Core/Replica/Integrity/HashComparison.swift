@@ -1,0 +1,147 @@
+// The leader's side of the comparison of hashes.
+//
+// In each round the leader names its last log index, which no member has applied yet, and each member reports its hash
+// directly after that entry. Most rounds compare only the running hash. A deep round reads every record, so it needs a
+// reason: a compaction, the configured interval, members that share an origin, a shrink, or a leader that has not compared
+// the histories yet. Checksums find later damage, but not what a file held before it got them.
+
+import MoonraftRaftCore
+
+/// The rounds of a leader, and what they have shown.
+struct HashComparison {
+    /// What the leader knows at a tick.
+    struct Situation {
+        var lastIndex: LogIndex
+        var compactRevision: Int64
+        var voters: [NodeID]
+        /// The members that respond and have every committed entry, the leader included.
+        var current: [NodeID]
+    }
+
+    private struct Round {
+        var request: HashRequest
+        var situation: Situation
+        var reports: [(member: NodeID, report: HashReport)] = []
+        /// A round is concluded for each member once.
+        var outvoted: [NodeID] = []
+
+        var isUnanimous: Bool { reports.allSatisfy { $0.report.hash == reports[0].report.hash } }
+
+        func includes(_ members: [NodeID]) -> Bool { members.allSatisfy { id in reports.contains { $0.member == id } } }
+    }
+
+    /// Rounds of each depth for which late reports still count.
+    private static let maxRounds = 10
+    /// The wait before a deep round is repeated, in election timeouts. It doubles while the rounds stay incomplete.
+    private static let deepRetry: ClosedRange<UInt64> = 2...600
+
+    /// The members whose files were verified, and found equal to those of a majority.
+    private(set) var verified: [NodeID] = []
+    private var rounds: [Round] = []
+    private var nextRound: UInt64 = 0
+    private var nextDeepRound: UInt64 = 0
+    private var deepWait = deepRetry.lowerBound
+    private var agreedRound: UInt64 = 0
+
+    // The reasons for a deep round.
+    private var isVerificationWanted = false
+    private var areOriginsShared = false
+    private var hasComparedHistories = false
+    private var comparedCompaction: Int64
+    private var nextPeriodicRound: UInt64
+    private let configuration: ReplicaConfiguration
+
+    init(_ configuration: ReplicaConfiguration, compactRevision: Int64, now: UInt64) {
+        self.configuration = configuration
+        comparedCompaction = compactRevision
+        nextPeriodicRound = configuration.historyComparisonNanoseconds.map { now &+ $0 } ?? .max
+    }
+
+    /// Forgets what belongs to one leader.
+    mutating func leaderChanged() {
+        rounds = []
+        verified = []
+        isVerificationWanted = false
+        areOriginsShared = false
+        agreedRound = 0
+        nextDeepRound = 0
+        deepWait = Self.deepRetry.lowerBound
+    }
+
+    /// Asks for a round that verifies the members' files.
+    mutating func requestVerification() { isVerificationWanted = true }
+
+    /// A later shrink must verify the files again.
+    mutating func forgetVerification() {
+        isVerificationWanted = false
+        verified = []
+    }
+
+    /// Starts a round if one is due.
+    mutating func nextRequest(_ situation: Situation, now: UInt64) -> HashRequest? {
+        let depth = now >= nextDeepRound ? wantedDepth(situation, now: now) : .state
+        guard depth > .state || now >= nextRound else { return nil }
+        nextRound = now &+ configuration.hashComparisonMilliseconds &* 1_000_000
+        if depth > .state {
+            nextDeepRound = now &+ deepWait &* configuration.electionNanoseconds
+            deepWait = min(2 * deepWait, Self.deepRetry.upperBound)
+        }
+        if rounds.count(where: { $0.request.depth == depth }) == Self.maxRounds,
+            let oldest = rounds.firstIndex(where: { $0.request.depth == depth })
+        {
+            rounds.remove(at: oldest)
+        }
+        let request = HashRequest(round: now, index: situation.lastIndex, depth: depth, agreedRound: agreedRound)
+        rounds.append(Round(request: request, situation: situation))
+        return request
+    }
+
+    private func wantedDepth(_ situation: Situation, now: UInt64) -> HashRequest.Depth {
+        guard situation.current.count > 1 else { return .state }
+        if isVerificationWanted { return .file }
+        if situation.compactRevision > comparedCompaction || now >= nextPeriodicRound { return .history }
+        // Only all voters together can settle the other reasons.
+        let areAllCurrent = situation.voters.allSatisfy(situation.current.contains)
+        return areAllCurrent && (areOriginsShared || !hasComparedHistories) ? .history : .state
+    }
+
+    /// Adds a member's report. An outvoted member is named once in a round.
+    mutating func add(_ report: HashReport, of member: NodeID, now: UInt64) -> HashVerdict {
+        guard let position = rounds.firstIndex(where: { $0.request.round == report.round }),
+            !rounds[position].includes([member])
+        else { return .open }
+        rounds[position].reports.append((member, report))
+        let round = rounds[position]
+        if round.request.depth > .state {
+            concludeDeep(round, now: now)
+        } else if round.includes(round.situation.voters), round.request.agreedRound == agreedRound {
+            // An earlier round would show the origins from before the last agreement.
+            areOriginsShared = Set(round.reports.map(\.report.origin)).count < round.reports.count
+        }
+        let verdict = HashVerdict(round.reports, voters: round.situation.voters)
+        guard case .outvoted(let members) = verdict else { return verdict }
+        rounds[position].outvoted = members
+        return .outvoted(members.filter { !round.outvoted.contains($0) })
+    }
+
+    private mutating func concludeDeep(_ round: Round, now: UInt64) {
+        let voters = round.situation.voters
+        if round.request.depth == .file, isVerificationWanted || !verified.isEmpty {
+            let members = round.reports.map(\.member)
+            verified = round.isUnanimous && members.count(where: voters.contains) > voters.count / 2 ? members : []
+            // The plan asks again if it needs more members.
+            if !verified.isEmpty { isVerificationWanted = false }
+        }
+        guard round.isUnanimous, round.includes(round.situation.current) else { return }
+        comparedCompaction = max(comparedCompaction, round.situation.compactRevision)
+        nextPeriodicRound = configuration.historyComparisonNanoseconds.map { now &+ $0 } ?? .max
+        deepWait = Self.deepRetry.lowerBound
+        nextDeepRound = 0
+        guard round.includes(voters) else { return }
+        hasComparedHistories = true
+        areOriginsShared = false
+        agreedRound = round.request.round
+        // The next request tells the members that they are independent now.
+        nextRound = 0
+    }
+}

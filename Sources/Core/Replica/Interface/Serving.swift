@@ -1,0 +1,70 @@
+// The one answer to "may this member serve?". Calls, streams, timers, probes, backups and proposals all switch on it.
+
+import MoonraftStateMachine
+
+/// Whether a member serves clients, or why it does not.
+package enum Serving: UInt8, CaseIterable, Sendable {
+    case yes
+    /// A new cluster has too few members. The loss of one disk would lose its first writes, and leave no trace.
+    case forming
+    /// The cluster waits until its data has arrived from etcd (`cluster.await-migration`).
+    case awaitingMigration
+    /// Data from etcd is arriving, in a cluster that was not told to wait for it.
+    case importing
+    /// The cluster was restored, and its first leader has not raised the revision yet.
+    case awaitingRevision
+    /// The member waits for a good copy of its database.
+    case repairing
+    /// The member cannot apply entries, because its disk does not respond.
+    case stalled
+    /// The member has met another history of its cluster, and that one goes on.
+    case otherHistory
+    /// The member no longer belongs to its cluster. Its process is about to end or to join again.
+    case evicted
+
+    /// What a member offers in a state.
+    package enum Level: Sendable {
+        case everything
+        /// The cluster has no data for clients yet. Operators can prepare it.
+        case administration
+        /// Clients must use another member. To them this one looks like a member that is down.
+        case nothing
+    }
+
+    package var level: Level {
+        switch self {
+        case .yes: .everything
+        case .forming, .awaitingMigration, .importing, .awaitingRevision: .administration
+        case .repairing, .stalled, .otherHistory, .evicted: .nothing
+        }
+    }
+
+    /// Whether health checks succeed. A load balancer must keep sending the calls of `moonctl migrate` to a cluster that
+    /// was ready when the import began.
+    package var isReady: Bool { self == .yes || self == .importing }
+
+    /// Whether a command may enter the log.
+    func admits(_ entry: [UInt8]) -> Bool {
+        switch level {
+        case .everything: true
+        // During an import the state machine rejects these commands itself, with the error that says why.
+        case .administration: self == .importing || Command.kind(of: entry)?.changesClientData != true
+        case .nothing: false
+        }
+    }
+
+    /// The name in metrics.
+    package var name: String {
+        switch self {
+        case .yes: "serving"
+        case .forming: "forming"
+        case .awaitingMigration: "awaiting_migration"
+        case .importing: "importing"
+        case .awaitingRevision: "awaiting_revision"
+        case .repairing: "repairing"
+        case .stalled: "stalled"
+        case .otherHistory: "other_history"
+        case .evicted: "evicted"
+        }
+    }
+}

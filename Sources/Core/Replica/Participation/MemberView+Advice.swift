@@ -1,0 +1,98 @@
+// What an operator reads when members disagree about their data: what has happened, and the way out.
+
+import MoonraftRaftCore
+
+extension MemberView {
+    static let lostDiskAdvice = "see \"A member that lost its disk\" in docs/operating/cluster.md"
+    static let mistakesPage = "docs/operating/after-a-mistake.md"
+
+    /// The command that replaces a member.
+    func replacement(of id: NodeID) -> String {
+        let known = member(id) ?? (id == own.id ? own : nil)
+        let name = known.map { $0.name.isEmpty ? "NAME" : $0.name } ?? "NAME"
+        let urls = known?.peerURLs.joined(separator: ",") ?? "URL"
+        return "moonctl member replace \(String(id, radix: 16)) \(name) --peer-urls=\(urls) --yes"
+    }
+
+    /// The final message of a member whose data directory does not belong to its id.
+    func lostDirectory(reportedBy peer: NodeID) -> String {
+        """
+        \(describe(peer)) knows another data directory for \(describe(id)), and this one is empty. The writes that \
+        this member had acknowledged are lost with the other directory, so it must not vote again with this id. If its \
+        disk was lost, run `\(replacement(of: id))`, empty this data directory and start with \
+        --initial-cluster-state=existing. To start a new cluster instead, empty the data directories of all members
+        """
+    }
+
+    /// The final message of a member whose log ends before entries that it has acknowledged.
+    func outdatedDirectory(reportedBy peer: NodeID, knownIndex: LogIndex) -> String {
+        """
+        \(describe(peer)) knows that this member had all entries up to \(knownIndex) on its disk, but its log ends \
+        at \(lastIndex). Either an older copy of the data directory was restored, or the disk lost data that it \
+        had confirmed. \(wanted == nil ? "To replace this member: " + replacement(of: id) : "It joins again as a new member")
+        """
+    }
+
+    /// The final message of a sole voter whose cluster has gone on without it.
+    func outgrownDirectory(reportedBy peer: NodeID, appliedIndex: LogIndex) -> String {
+        """
+        this data directory is an older copy from the time when this member was alone: its log ends at \(lastIndex), and \
+        \(describe(peer)) has applied entry \(appliedIndex). \
+        \(wanted == nil ? "To replace this member: " + replacement(of: id) : "It joins again as a new member")
+        """
+    }
+
+    func secondLeader(_ known: NodeID, _ other: NodeID, term: Term) -> String {
+        """
+        \(describe(known)) and \(describe(other)) are both the leader of term \(term), so a member has voted \
+        twice. Either two processes run with copies of one data directory, or an older copy was restored. Nothing was \
+        overwritten. Keep this data directory, and see \(Self.mistakesPage)
+        """
+    }
+
+    func otherEntry(ofLeader leader: NodeID, at index: LogIndex, commit: LogIndex) -> String {
+        """
+        the leader, \(describe(leader)), has another entry at index \(index) than this member, where all entries up to \
+        \(commit) are committed. This member does not follow it. Keep this data directory, and see \(Self.mistakesPage)
+        """
+    }
+
+    /// What is the matter with a rival, for either side.
+    func conflict(with rival: Rival) -> String {
+        switch rival.conflict {
+        case .entries:
+            "\(rival.name) has committed other entries than this member: a majority has voted with older copies of its data"
+        case .fork:
+            "another cluster counts this member as its own, or was made from its cluster: \(rival.name) belongs to another "
+                + "history, because a backup was restored or a new cluster was forced"
+        case .beginning:
+            "another cluster counts this member as its own: \(rival.name) belongs to a history that began separately"
+        }
+    }
+
+    /// Why this member serves nobody. `winner` is nil if only a peer has met the other history.
+    func concession(to winner: Rival?) -> String {
+        let cause = winner.map(conflict) ?? "another member of this cluster has met another history of it"
+        return """
+            \(cause). Only one history may serve clients, and that is the other one. This member keeps its data, up to \
+            entry \(history?.appliedIndex ?? 0), and may have the only copy of some writes. To keep the data of the others, \
+            move this data directory away. To keep the data of this member, stop the others. See "Two histories" in \
+            \(Self.mistakesPage)
+            """
+    }
+
+    /// The way out for a member that reaches too few voters.
+    func lostQuorum(missing: [NodeID]) -> String {
+        let voters = confState.voters.count
+        var text = "this member has no quorum: start or connect \(missing.map(describe).joined(separator: ", "))"
+        guard let wanted else {
+            return text + ". If they are lost for good, start one survivor with --force-new-cluster; see \(Self.mistakesPage)"
+        }
+        if wanted.size < voters {
+            text += ". The cluster still has \(voters) voters and needs a quorum to shrink, so set cluster.size back to \(voters) first"
+        }
+        return text
+            + ". If they are lost for good, set cluster.force-new-cluster-on to the name of a survivor and restart it; see "
+            + Self.mistakesPage
+    }
+}

@@ -1,0 +1,37 @@
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// The facts about this member on which `Participation` decides.
+struct MemberView {
+    /// What this member publishes about itself.
+    var own: Member
+    /// The members as far as this one has applied the log.
+    var members: [Member]
+    /// Removed members whose votes are no longer needed.
+    var departed: [NodeID]
+    var confState: ConfState
+    /// The end of its log.
+    var lastIndex: LogIndex
+    /// Whether its log holds a membership change that has not taken effect.
+    var hasUnappliedChange: Bool
+    /// Nil while it has no state.
+    var history: HistorySummary?
+    var newestCommandInUse: UInt8
+    /// Nil if the operator changes the membership.
+    var wanted: WantedMembers?
+    /// Whether it has been without a leader for longer than an election takes, and reaches no quorum.
+    var hasLostQuorum: Bool
+
+    var id: NodeID { own.id }
+    /// Whether the log holds nothing but the initial membership.
+    var holdsNothing: Bool { lastIndex <= RaftLog.bootstrap.snapshotIndex }
+    var isSoleVoter: Bool { confState.voters == [id] && confState.votersOutgoing.isEmpty }
+
+    func member(_ id: NodeID) -> Member? { members.first { $0.id == id } }
+
+    /// For messages: `member 8e9e05c52164694d (n1)`.
+    func describe(_ id: NodeID) -> String {
+        let name = (member(id) ?? (id == own.id ? own : nil))?.name ?? ""
+        return "member \(String(id, radix: 16))" + (name.isEmpty ? "" : " (\(name))")
+    }
+}

@@ -1,0 +1,238 @@
+// Decides with whom this member exchanges messages, and whether it takes part at all.
+//
+// Every peer shows its data directory (IncarnationTable.swift) and its history (`HistorySummary`) in its Hello. A peer
+// with another history is a rival: the two exchange nothing, and at most one side serves (Standing.swift).
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// This member's relations to the other processes.
+struct Participation {
+    /// What the replica must carry out.
+    struct Decision {
+        var effects: [HandshakeEffect] = []
+        var warnings: [String] = []
+        /// Whether this member has just ended its wait, and should start the first election of a new cluster.
+        var leadsFirstElection = false
+    }
+
+    /// What this member sends in its Hello.
+    private(set) var peerInfo: PeerInfo
+    /// Whether this member has been told to leave.
+    private(set) var isEvicted = false
+    /// What each peer of this history said in its last Hello.
+    private var reported: [NodeID: PeerInfo] = [:]
+    /// Nil once this member takes part.
+    private var wait: BootstrapWait?
+    private var rivals = Rivals()
+    /// Whether this process has begun with an empty log.
+    private let beganEmpty: Bool
+
+    init(peerInfo: PeerInfo, beganEmpty: Bool) {
+        self.peerInfo = peerInfo
+        self.beganEmpty = beganEmpty
+    }
+
+    var isWaiting: Bool { peerInfo.isWaiting }
+    /// False while another history goes on in place of this one.
+    var mayServe: Bool { rivals.mayServe }
+    var hasRivals: Bool { !rivals.all.isEmpty }
+
+    /// The last Hello of a peer; nil if there was none.
+    func info(of peer: NodeID) -> PeerInfo? { reported[peer] }
+
+    /// Whether the messages of a peer must be dropped.
+    func ignores(_ peer: NodeID) -> Bool { rivals.hasOtherEntries(peer) }
+
+    /// The newest command that a peer supports; 0 when it has never been met. A peer that is down counts with what it
+    /// reported in its last handshake. With an older release it can no longer rejoin.
+    func newestCommand(of peer: NodeID) -> UInt8 {
+        reported[peer]?.newestCommand ?? peerInfo.incarnations.entries.first { $0.id == peer }?.newestCommand ?? 0
+    }
+
+    /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
+    func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: rivals.winner) }
+
+    /// The members of other histories that hold writes which `history` lacks. A restore drops writes on purpose, so
+    /// other clusters do not count.
+    func membersWithOtherWrites(than history: HistorySummary) -> [NodeID] {
+        rivals.all.filter { $0.isOfSameCluster && !$0.standing.isUnused && $0.history.map(history.contains) == false }
+            .map(\.id)
+    }
+
+    // MARK: What this member says
+
+    /// Changes the Hello. Returns the effect that sends it, if anything has changed.
+    mutating func announce(_ change: (inout PeerInfo) -> Void) -> [HandshakeEffect] {
+        let before = peerInfo
+        change(&peerInfo)
+        return peerInfo == before ? [] : [.sendHelloAs(peerInfo)]
+    }
+
+    /// Decides again whether this side may serve, and announces its standing.
+    ///
+    /// - Parameters:
+    ///   - standing: of this side; its concession is ignored.
+    ///   - isConnected: whether this member is in contact with a peer.
+    mutating func review(_ standing: Standing, isConnected: (NodeID) -> Bool, now: UInt64) -> [HandshakeEffect] {
+        var standing = standing
+        standing.concession = rivals.concession
+        let hasPeerConceded = reported.contains { $0.value.standing.concession == .direct && isConnected($0.key) }
+        rivals.decide(standing, hasPeerConceded: hasPeerConceded, now: now)
+        standing.concession = rivals.concession
+        return announce { $0.standing = standing }
+    }
+
+    /// Ends this member's part in its cluster.
+    mutating func leave(_ reason: String) -> [HandshakeEffect] {
+        defer { isEvicted = true }
+        return isEvicted ? [] : [.leave(reason)]
+    }
+
+    // MARK: What peers say
+
+    mutating func receive(_ hello: PeerHello, _ view: MemberView, now: UInt64) -> Decision {
+        var decision = Decision()
+        let check = PeerCheck(hello: hello, own: peerInfo, view: view)
+        let rival = check.conflict.map { check.rival($0, now: now) }
+        if let rival {
+            meet(rival, check, &decision)
+        } else if !hello.isOfOtherCluster {
+            rivals.forget(hello.peer, incarnation: hello.peerInfo.incarnation)
+        }
+        if hello.isOfOtherCluster {
+            if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer) == true {
+                decision.warnings.append(
+                    """
+                    \(view.describe(hello.peer)) already belongs to another cluster, so this member does not begin a new one. \
+                    To join that cluster, empty this data directory and see "Add a member" in docs/operating/cluster.md
+                    """)
+            }
+            return decision
+        }
+        let rejection = reject(check, rival, &decision) ?? admit(hello, view, &decision, now: now)
+        if let handshake = hello.handshake { decision.effects.append(.response(handshake: handshake, rejection)) }
+        return decision
+    }
+
+    private mutating func meet(_ rival: Rival, _ check: PeerCheck, _ decision: inout Decision) {
+        if rivals.meet(rival), !rival.standing.isUnused { decision.warnings.append(check.view.conflict(with: rival)) }
+        // The rival may need this member's latest entry to see the conflict too.
+        decision.effects += announce { $0.history = check.view.history }
+        if rival.conflict == .entries {
+            reported[rival.id] = nil
+            // It has to dial again. Each attempt then shows both sides that the other one still runs.
+            if check.hello.handshake == nil { decision.effects.append(.disconnect(rival.id)) }
+        }
+        if check.acceptsRemoval(by: rival) {
+            decision.effects += leave("the member has been permanently removed from the cluster; reported by \(rival.name)")
+        }
+    }
+
+    /// Why this member and the peer must not communicate; nil when there is no reason.
+    private mutating func reject(_ check: PeerCheck, _ rival: Rival?, _ decision: inout Decision) -> HandshakeRejection? {
+        let (view, peer) = (check.view, check.hello.peer)
+        // The list of a cluster's first member names only itself, so it has elected itself without a wait.
+        let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.standing.isUnused)
+        if isNew, check.knowsOtherDirectory { decision.effects += leave(view.lostDirectory(reportedBy: peer)) }
+        if let mismatch = check.directoryMismatch ?? check.oldRelease { return mismatch }
+        if let rival {
+            let text = "\(view.describe(view.id)) and \(view.describe(peer)) have different histories, and ignore each other"
+            return HandshakeRejection(reason: .otherHistory, message: rival.conflict == .entries ? text + ": their committed entries differ" : text)
+        }
+        guard let applied = check.entryBeyondSoleVoter else { return nil }
+        let reason = view.outgrownDirectory(reportedBy: peer, appliedIndex: applied)
+        decision.effects += leave(reason)
+        return HandshakeRejection(reason: .otherHistory, message: "\(view.describe(view.id)): \(reason)")
+    }
+
+    /// Accepts a peer whose data matches. Records it if both members take part.
+    private mutating func admit(
+        _ hello: PeerHello, _ view: MemberView, _ decision: inout Decision, now: UInt64
+    ) -> HandshakeRejection? {
+        let theirs = hello.peerInfo
+        // A joining member hears from the others before it knows that they are members.
+        if reported.count >= IncarnationTable.maxEntries { reported = reported.filter { view.member($0.key) != nil } }
+        reported[hello.peer] = theirs
+        wait?.met(hello.peer, isWaiting: theirs.isWaiting, now: now)
+        if wait?.awaited.isEmpty == true { endWait(view, &decision) }
+        if isWaiting || theirs.isWaiting {
+            let who = isWaiting ? view.id : hello.peer
+            return HandshakeRejection(
+                reason: .waiting, message: "\(view.describe(who)) is new and waits until it has heard from all members")
+        }
+        // The host asks for a response only for peers that it would admit. Any other Hello may come from an unknown
+        // sender.
+        guard hello.handshake != nil || view.member(hello.peer) != nil else { return nil }
+        let incarnations = incarnations(after: hello, view)
+        if incarnations != peerInfo.incarnations {
+            decision.effects.append(.record(incarnations))
+            decision.effects += announce { $0.incarnations = incarnations }
+        }
+        return nil
+    }
+
+    /// The incarnation table with the new entries of a Hello. The host sends its Hello to the other members again, so
+    /// all members learn of them soon, and before they receive anything that depends on them.
+    ///
+    /// A member that was offline does not know yet who was added. It records these members too, so that it can check
+    /// their data directories as soon as the log says that they are members.
+    private func incarnations(after hello: PeerHello, _ view: MemberView) -> IncarnationTable {
+        let mayBeNew = hello.peerInfo.knowsLaterMembership(than: peerInfo)
+        var incarnations = peerInfo.incarnations
+        incarnations.remove(where: view.departed.contains)
+        if hello.peerInfo.incarnation != 0, incarnations[hello.peer] == nil {
+            incarnations.add(hello.peer, hello.peerInfo.incarnation)
+        }
+        incarnations.note(hello.peer, newestCommand: hello.peerInfo.newestCommand)
+        for entry in hello.peerInfo.incarnations.entries
+        where entry.id != view.id && incarnations[entry.id] == nil && !view.departed.contains(entry.id)
+            && (mayBeNew || view.member(entry.id) != nil || view.confState.contains(entry.id))
+        {
+            incarnations.add(entry.id, entry.incarnation)
+        }
+        // Only a faulty or malicious peer can fill the table.
+        if incarnations.entries.count > IncarnationTable.maxEntries { incarnations.remove { view.member($0) == nil } }
+        return incarnations
+    }
+
+    // MARK: The wait of a new voter
+
+    /// Makes this member wait for the other voters among `members`. Call it before the first Hello is sent.
+    mutating func beginWait(
+        for members: [Member], own: NodeID, hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: UInt64
+    ) {
+        let awaited = members.filter { $0.id != own && !$0.isLearner }.map(\.id)
+        wait = awaited.isEmpty ? nil : BootstrapWait(for: awaited, hasMetCluster: hasMetCluster, configuration, now: now)
+        peerInfo.isWaiting = wait != nil
+    }
+
+    /// Runs at each tick while this member waits.
+    mutating func continueWait(_ view: MemberView, now: UInt64) -> Decision {
+        var decision = Decision()
+        let names = (wait?.awaited ?? []).map(view.describe).joined(separator: ", ")
+        switch wait?.tick(now: now) {
+        case .wait, nil: break
+        case .report(let limit):
+            decision.warnings.append(
+                """
+                this member is new: it neither votes nor stands for election until it has heard from \(names)\
+                \(limit == 0 ? "" : ", or until \(limit / 1_000_000) ms have passed") (cluster.founding-wait)\
+                \(limit == 0 ? ". They may have the data; start them, or \(MemberView.lostDiskAdvice)" : "")
+                """)
+        case .giveUp(let limit):
+            decision.warnings.append(
+                "this member continues without \(names), which did not respond for \(limit / 1_000_000) ms (cluster.founding-wait)")
+            endWait(view, &decision)
+        }
+        return decision
+    }
+
+    private mutating func endWait(_ view: MemberView, _ decision: inout Decision) {
+        // All members of a new cluster start at about the same time. One of them starts the election without waiting for a
+        // timeout.
+        let silent = wait.take()?.awaited ?? []
+        decision.leadsFirstElection = view.members.allSatisfy { $0.id >= view.id || silent.contains($0.id) }
+        decision.effects += announce { $0.isWaiting = false }
+    }
+}

@@ -1,0 +1,109 @@
+// Compares a peer's Hello with this member's own data. These are pure functions; `Participation` draws the consequences.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// One Hello, as this member sees it.
+struct PeerCheck {
+    let hello: PeerHello
+    let own: PeerInfo
+    let view: MemberView
+
+    private var peer: NodeID { hello.peer }
+    private var theirs: PeerInfo { hello.peerInfo }
+
+    /// How the peer's history differs from this member's. Nil if it does not, if one of the two has none yet, or if the
+    /// peer belongs to an unrelated cluster.
+    var conflict: Rival.Conflict? {
+        guard let history = view.history, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else { return nil }
+        let isRelated = theirs.history?.identity.isRelated(to: history.identity) == true
+        if hello.isOfOtherCluster {
+            if isRelated { return .fork }
+            // Any cluster may dial an address that one of its members once had.
+            return view.wanted?.allURLs.contains(where: hello.peerURLs.contains) == true ? .beginning : nil
+        }
+        if let other = theirs.history, !other.identity.isSame(as: history.identity) {
+            let isForced = history.identity.cause == .force || other.identity.cause == .force
+            return isRelated || isForced ? .fork : .beginning
+        }
+        if directoryMismatch != nil { return .beginning }
+        return theirs.history?.hasOtherEntries(than: history) == true ? .entries : nil
+    }
+
+    /// Whether the peer knows that this member's id has taken part with another data directory.
+    var knowsOtherDirectory: Bool {
+        theirs.incarnations[view.id].map { $0 != own.incarnation } ?? (hello.rejection == .otherDirectory && view.holdsNothing)
+    }
+
+    /// The entry that the peer has applied, if this sole voter lacks it. Nothing is committed without a sole voter, so its
+    /// data directory is then an older copy.
+    var entryBeyondSoleVoter: LogIndex? {
+        guard view.isSoleVoter, !view.hasUnappliedChange, let applied = theirs.history?.appliedIndex else { return nil }
+        return applied > view.lastIndex ? applied : nil
+    }
+
+    /// Why the two must not communicate because of their data directories.
+    var directoryMismatch: HandshakeRejection? {
+        if knowsOtherDirectory {
+            return HandshakeRejection(
+                reason: .otherDirectory,
+                message: """
+                    \(view.describe(peer)) knows another data directory for \(view.describe(view.id)) than its current one; \
+                    \(MemberView.lostDiskAdvice)
+                    """)
+        }
+        if hasLostDirectory {
+            return HandshakeRejection(
+                reason: .otherDirectory,
+                message: """
+                    \(view.describe(peer)) has another data directory than the one that belongs to its id. Either it has \
+                    lost its data, or two processes run with its name. Its messages are ignored; \
+                    \(MemberView.lostDiskAdvice). To replace it: \(view.replacement(of: peer))
+                    """)
+        }
+        guard let third = own.incarnations.conflict(with: theirs.incarnations) else { return nil }
+        return HandshakeRejection(
+            reason: .otherHistory,
+            message: """
+                the cluster has two histories: \(view.describe(view.id)) and \(view.describe(peer)) know different data \
+                directories for \(view.describe(third)). That member was started with an empty directory while the members \
+                that knew its data were down. The two sides ignore each other; \(MemberView.lostDiskAdvice)
+                """)
+    }
+
+    /// Whether the peer's id has taken part with another data directory than its present one.
+    private var hasLostDirectory: Bool {
+        if let known = own.incarnations[peer] { return theirs.incarnation != 0 && theirs.incarnation != known }
+        // After an import from etcd no incarnation is known. But a member that has published its client URLs has had a log.
+        let isEmpty = (theirs.history?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
+        return isEmpty && theirs.newestCommand >= Command.Kind.beginHistory.rawValue && !view.holdsNothing
+            && view.member(peer)?.clientURLs.isEmpty == false
+    }
+
+    var oldRelease: HandshakeRejection? {
+        guard theirs.newestCommand < view.newestCommandInUse else { return nil }
+        return HandshakeRejection(
+            reason: .oldRelease,
+            message: "the log of the cluster has commands that the release of \(view.describe(peer)) does not know; upgrade it")
+    }
+
+    func rival(_ conflict: Rival.Conflict, now: UInt64) -> Rival {
+        var standing = theirs.standing
+        // Earlier releases say only whether they have a leader. A member that dials others is not alone.
+        if theirs.history == nil, hello.hasLeader { standing.activeVoters = 2 }
+        let address = hello.peerURLs.isEmpty ? "" : " at " + hello.peerURLs.joined(separator: ",")
+        return Rival(
+            id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
+            isOfSameCluster: !hello.isOfOtherCluster, standing: standing, history: theirs.history,
+            isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now)
+    }
+
+    /// Whether this member obeys a rival that says that it was removed. A side that can work never does. And the word of a
+    /// forced member counts only if that member has all entries of this one.
+    func acceptsRemoval(by rival: Rival) -> Bool {
+        guard hello.rejection == .removed, view.hasLostQuorum, rival.standing.hasLeader, !rival.standing.hasConceded
+        else { return false }
+        guard let own = view.history, let theirs = rival.history else { return false }
+        return rival.conflict == .entries || theirs.contains(own)
+    }
+}

@@ -1,0 +1,74 @@
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// A process that belongs to another history of this member's cluster.
+struct Rival: Equatable {
+    /// How the two histories have parted.
+    enum Conflict: Equatable {
+        /// They have one identity, but different committed entries. A majority has forgotten what it had acknowledged.
+        case entries
+        /// One is a restore or a forced new cluster of the other, or both are of a third.
+        case fork
+        /// They began separately, on the same addresses or with the same ids.
+        case beginning
+    }
+
+    var id: NodeID
+    var incarnation: UInt64
+    /// Its member and addresses, for messages.
+    var name: String
+    var conflict: Conflict
+    /// Whether it has this member's cluster id.
+    var isOfSameCluster: Bool
+    var standing: Standing
+    /// Nil for a release before 0.6.
+    var history: HistorySummary?
+    var isOlder: Bool
+    var seenAt: UInt64
+}
+
+/// The other histories that this member has met recently, and whether it may serve beside them.
+struct Rivals {
+    /// A member dials again within two seconds, so a rival is forgotten soon after its process has stopped.
+    static let lifetimeNanoseconds: UInt64 = 10_000_000_000
+    /// More than a cluster has members. Beyond it, the rival that was silent longest is forgotten.
+    static let maxCount = 32
+
+    /// The one that was seen last is at the end.
+    private(set) var all: [Rival] = []
+    private(set) var concession = Standing.Concession.none
+    /// The rival because of which this member serves nobody. Nil for a relayed concession.
+    private(set) var winner: Rival?
+
+    var mayServe: Bool { concession == .none && winner == nil }
+
+    /// - Returns: whether the process was not known as a rival.
+    mutating func meet(_ rival: Rival) -> Bool {
+        let wasKnown = forget(rival.id, incarnation: rival.incarnation)
+        if all.count == Self.maxCount { all.removeFirst() }
+        all.append(rival)
+        return !wasKnown
+    }
+
+    /// - Returns: whether the process was a rival.
+    @discardableResult
+    mutating func forget(_ id: NodeID, incarnation: UInt64) -> Bool {
+        guard let position = all.firstIndex(where: { $0.id == id && $0.incarnation == incarnation }) else { return false }
+        all.remove(at: position)
+        return true
+    }
+
+    /// Whether the messages of a peer must not reach Raft. Only this conflict can arise on an open connection.
+    func hasOtherEntries(_ id: NodeID) -> Bool { all.contains { $0.id == id && $0.conflict == .entries } }
+
+    /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.
+    mutating func decide(_ own: Standing, hasPeerConceded: Bool, now: UInt64) {
+        all.removeAll { now > $0.seenAt &+ Self.lifetimeNanoseconds }
+        winner = all.first { own.loses(to: $0.standing, isRivalOlder: $0.isOlder) }
+        concession = winner != nil ? .direct : hasPeerConceded ? .relayed : .none
+        guard concession == .none, !own.hasLeader else { return }
+        // Without a leader only serializable reads are left. Clients would take them for an earlier state of the history
+        // that goes on, if the two share their past.
+        winner = all.first { $0.conflict != .beginning && $0.standing.hasLeader && !$0.standing.hasConceded }
+    }
+}

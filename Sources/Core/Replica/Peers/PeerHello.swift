@@ -1,0 +1,103 @@
+// What members tell each other in a handshake, and what the replica makes of it.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// What a member reports to its peers about its data in each handshake.
+package struct PeerInfo: Equatable, Sendable {
+    /// The incarnation of its data directory; 0 for a version before 0.3, which has none.
+    package var incarnation: UInt64 = 0
+    /// Whether the member is new, has no data, and waits for the other members' Hello messages before it participates.
+    package var isWaiting = false
+    package var incarnations = IncarnationTable()
+    /// The number of the newest command that the member supports. Versions before 0.4 do not send it.
+    package var newestCommand = Command.Kind.newestKnownToAll
+    /// The log index up to which the member knows the membership; 0 before it has received the log, and for versions
+    /// before 0.4.
+    package var membershipIndex: LogIndex = 0
+    /// The members that its configuration asks for.
+    package var wanted = WantedMembers.Summary()
+    /// Whether it will stop as soon as the quorum can do without it.
+    package var isStopping = false
+    /// Nil while the member has no state, and for versions before 0.6.
+    package var history: HistorySummary?
+    package var standing = Standing()
+    /// Whether its database is damaged.
+    package var isDamaged = false
+
+    package init() {}
+
+    /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
+    package func knowsLaterMembership(than other: PeerInfo) -> Bool { membershipIndex > other.membershipIndex }
+
+    /// The incarnation of a data directory. It is derived from the random number in the log, so that older directories
+    /// have one too. That number protects the log and cannot be derived from the incarnation.
+    static func incarnation(ofLog salt: UInt64) -> UInt64 {
+        var mixed = salt &+ 0x9E37_79B9_7F4A_7C15
+        mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9
+        mixed = (mixed ^ mixed >> 27) &* 0x94D0_49BB_1331_11EB
+        return max(1, mixed ^ mixed >> 31 ^ salt)
+    }
+}
+
+/// A peer's Hello, or its response to this member's Hello.
+package struct PeerHello: Equatable, Sendable {
+    package var peer: NodeID
+    package var peerInfo: PeerInfo
+    /// Identifies the handshake that waits for a response; nil when this is a response to this member's own Hello.
+    package var handshake: UInt64?
+    /// Whether the process has another cluster id.
+    package var isOfOtherCluster = false
+    /// Why the peer has rejected this member's Hello, if that concerns this member's data.
+    package var rejection: HandshakeRejection.Reason?
+    /// Versions before 0.6 send this in place of a `Standing`.
+    package var hasLeader = false
+    /// For messages, and to recognize the members of other clusters.
+    package var peerURLs: [String] = []
+
+    package init(peer: NodeID, peerInfo: PeerInfo, handshake: UInt64?) {
+        self.peer = peer
+        self.peerInfo = peerInfo
+        self.handshake = handshake
+    }
+}
+
+/// Why two members must not exchange messages.
+package struct HandshakeRejection: Equatable, Sendable {
+    package enum Reason: Sendable {
+        /// One of them has a different data directory from the one that participated under its id.
+        case otherDirectory
+        /// They belong to different histories of the cluster.
+        case otherHistory
+        /// One of them is no longer a member, as far as the other knows.
+        case removed
+        /// The peer's release does not support commands that the cluster uses.
+        case oldRelease
+        /// One of them does not participate yet. This is normal.
+        case waiting
+    }
+
+    package var reason: Reason
+    package var message: String
+
+    package init(reason: Reason, message: String) {
+        self.reason = reason
+        self.message = message
+    }
+}
+
+/// What the host must do for handshakes. It does this in order, before all other effects of the turn.
+package enum HandshakeEffect: Sendable {
+    /// Make this table durable before anything else.
+    case record(IncarnationTable)
+    /// Make this membership durable (`MembershipStore`) before anything else.
+    case saveMembership(SavedMembership?)
+    /// Send this peer information in every Hello from now on.
+    case sendHelloAs(PeerInfo)
+    /// Respond to a Hello. Unless it is rejected, the peer may send messages.
+    case response(handshake: UInt64, HandshakeRejection?)
+    /// Close the connection on which this peer sends its messages.
+    case disconnect(NodeID)
+    /// This member must never take part with this data directory again. The text says why.
+    case leave(String)
+}

@@ -1,0 +1,202 @@
+// Connects the replica with `Participation`, and says whether this member serves.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension Replica {
+    /// A member that has been without a leader for this many election timeouts is not in an ordinary election.
+    private static let lostQuorumTimeouts: UInt64 = 3
+
+    /// What this member sends to its peers in its Hello.
+    package var peerInfo: PeerInfo { participation.peerInfo }
+
+    /// Whether this member serves clients.
+    package var serving: Serving {
+        if participation.isEvicted { return .evicted }
+        if isRepairing { return .repairing }
+        if !participation.mayServe { return .otherHistory }
+        if isStalled { return .stalled }
+        if machine.history.owesRevision { return .awaitingRevision }
+        if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .awaitingMigration }
+        if machine.store.isSealed { return .importing }
+        guard let wanted = management.wanted, raft.confState.voters.count <= wanted.size / 2 else { return .yes }
+        return machine.isUnused ? .forming : .yes
+    }
+
+    /// Whether the log has been waiting for the disk for longer than a request may take. Entries are applied only when
+    /// they are durable here. The clients of a sole voter have nowhere else to go.
+    private var isStalled: Bool {
+        guard let oldest = persistStarted.first, !isSoleVoter else { return false }
+        return lastTick > oldest.at &+ configuration.requestTimeoutMilliseconds &* 1_000_000
+    }
+
+    var view: MemberView {
+        MemberView(
+            own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
+            lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: machine.historySummary,
+            newestCommandInUse: newestCommandInUse, wanted: management.wanted, hasLostQuorum: hasLostQuorum)
+    }
+
+    /// Whether the log holds nothing but the initial membership.
+    private var holdsNothing: Bool { raft.lastIndex <= RaftLog.bootstrap.snapshotIndex }
+
+    // MARK: Handshakes
+
+    /// Makes an initial member that has never voted wait for the others.
+    func beginBootstrapWait() {
+        guard holdsNothing, raft.term <= RaftLog.bootstrap.snapshotTerm, raft.vote == 0, raft.confState.isVoter(raft.id)
+        else { return }
+        participation.beginWait(for: machine.members, own: raft.id, hasMetCluster: false, configuration, now: lastTick)
+    }
+
+    /// Gives a joining member the list of the cluster's members. Call it before the first input.
+    package func join(_ members: [Member]) {
+        guard holdsNothing, members.contains(where: { $0.id == raft.id && !$0.isLearner }) else { return }
+        participation.beginWait(for: members, own: raft.id, hasMetCluster: true, configuration, now: lastTick)
+    }
+
+    func receivedHello(_ hello: PeerHello, now: UInt64) {
+        carryOut(participation.receive(hello, view, now: now), now: now)
+        reviewStanding(now)
+    }
+
+    /// Runs at each tick while this member waits for the other initial members.
+    func continueBootstrapWait(_ now: UInt64) { carryOut(participation.continueWait(view, now: now), now: now) }
+
+    private func carryOut(_ decision: Participation.Decision, now: UInt64) {
+        effects.handshakes += decision.effects
+        effects.warnings += decision.warnings
+        if decision.leadsFirstElection, raft.configuration.preVote {
+            firstElectionAt = now &+ 2 &* configuration.tickNanoseconds
+        }
+    }
+
+    /// Starts the first election of a new cluster when it is due.
+    func holdFirstElection(_ now: UInt64) {
+        guard let due = firstElectionAt, now >= due else { return }
+        firstElectionAt = nil
+        if raft.leader == nil, holdsNothing { raft.campaign() }
+    }
+
+    /// Changes this member's Hello, and sends it if it differs.
+    func announce(_ change: (inout PeerInfo) -> Void) { effects.handshakes += participation.announce(change) }
+
+    /// Tells the peers what this member has applied. Needed after the entries that decide whether two members agree: the
+    /// first of a term or of a history, and membership changes.
+    func announceHistory() {
+        let summary = machine.historySummary
+        announce { $0.history = summary }
+    }
+
+    /// Handles a message that Raft has rejected.
+    func stepFailed(_ error: StepError, from peer: NodeID) {
+        switch error {
+        case .secondLeader(let term, let known, let claims): effects.fatal = view.secondLeader(known, claims, term: term)
+        case .commitBeyondLog(let commit, _):
+            let reason = view.outdatedDirectory(reportedBy: peer, knownIndex: commit)
+            if management.wanted == nil { effects.fatal = reason } else { effects.handshakes += participation.leave(reason) }
+        case .conflictBelowCommit(let index, let commit):
+            // The Hello messages show the conflict as soon as the leader has committed anything.
+            announceHistory()
+            effects.warnings.append(view.otherEntry(ofLeader: peer, at: index, commit: commit))
+        // Messages that a removed member had already sent are normal.
+        case .unknownPeer(let id) where machine.isRemoved(id): break
+        case .unknownPeer, .misaddressed, .malformed, .notInSnapshot:
+            effects.warnings.append("message of member \(String(peer, radix: 16)): \(error)")
+        }
+    }
+
+    // MARK: Other histories
+
+    private func isConnected(_ id: NodeID) -> Bool {
+        id == raft.id || (!unreachable.contains(id) && !participation.ignores(id) && raft.confState.contains(id))
+    }
+
+    private var connectedVoters: Int { raft.confState.voters.count(where: isConnected) }
+
+    private var hasLostQuorum: Bool {
+        guard raft.leader == nil, !raft.confState.voters.isEmpty, !participation.isWaiting else { return false }
+        return lastTick > leadership.leaderlessSince &+ Self.lostQuorumTimeouts &* configuration.electionNanoseconds
+            && connectedVoters <= raft.confState.voters.count / 2
+    }
+
+    private var standing: Standing {
+        var standing = Standing()
+        standing.isUnused = machine.isUnused
+        // A sole voter is as good as elected. And a follower may not reach all voters of its leader's quorum.
+        if raft.leader != nil || isSoleVoter { standing.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1) }
+        return standing
+    }
+
+    /// Decides whether this side may serve. Runs at each tick, and whenever something that it depends on has changed.
+    func reviewStanding(_ now: UInt64) {
+        let couldServe = participation.mayServe
+        // `isConnected` reads `participation`, which must not overlap with its change.
+        let connected = raft.confState.members.filter(isConnected)
+        effects.handshakes += participation.review(standing, isConnected: connected.contains, now: now)
+        if couldServe, !participation.mayServe {
+            rejectRequests(.stopped)
+        } else if !couldServe, participation.mayServe {
+            effects.logEvents.append(.note(.info, "this member serves clients again: the other history is gone, or has conceded"))
+            // No client could renew a lease meanwhile.
+            if hasAppliedInTerm { takeOverLeases(now) }
+        }
+        advise(currentAdvice)
+    }
+
+    private var currentAdvice: String? {
+        if !participation.mayServe { return participation.concession(view) }
+        guard hasLostQuorum, stopDeadline == nil else { return nil }
+        return view.lostQuorum(missing: raft.confState.voters.filter { !isConnected($0) })
+    }
+
+    private func advise(_ text: String?) {
+        guard text != advice else { return }
+        advice = text
+        effects.isAdviceChanged = true
+        if let text { effects.logEvents.append(.note(participation.mayServe ? .warning : .error, text)) }
+    }
+
+    /// Runs at each tick of a leader.
+    func recordHistory(_ now: UInt64) {
+        guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, allKnowHistories,
+            let history = machine.historySummary
+        else { return }
+        nextHistoryProposal = now &+ configuration.electionNanoseconds
+        if machine.history.isPending {
+            let time = configuration.wallClockOffsetMicroseconds &+ now / 1_000
+            proposeOwn(Command.beginHistory(id: run, time: time), now: now)
+        }
+        for member in participation.membersWithOtherWrites(than: history) { raiseAlarm(.otherHistory, for: member, now: now) }
+    }
+
+    func raiseAlarm(_ type: AlarmType, for member: NodeID, now: UInt64) {
+        if machine.alarms.contains(Alarm(member: member, type: type)) { return }
+        proposeOwn(Command.alarm(.activate, member: member, type: type, origin: .core), now: now)
+    }
+
+    /// Whether the first leader is about to assign the id of this history.
+    package var awaitsHistoryID: Bool { machine.history.isPending && allKnowHistories }
+
+    // MARK: Releases
+
+    /// Members of earlier releases ignore commands that they do not know, and would keep a different state forever. A
+    /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
+    /// log, no older member may participate.
+    var newestCommandInUse: UInt8 {
+        if machine.history.owesRevision { return Command.Kind.beginHistory.rawValue }
+        if !machine.plugins.isUnused { return max(Command.Kind.importData.rawValue, machine.newestCommand) }
+        let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
+        return max(known, machine.newestCommand)
+    }
+
+    /// Whether every member supports the commands up to this number.
+    func isKnownToAll(_ command: UInt8) -> Bool {
+        if command <= Command.Kind.newestKnownToAll || command <= newestCommandInUse { return true }
+        return machine.members.allSatisfy { newestCommand(of: $0.id) >= command }
+    }
+
+    private var allKnowHistories: Bool { isKnownToAll(Command.Kind.beginHistory.rawValue) }
+
+    func newestCommand(of id: NodeID) -> UInt8 { id == raft.id ? Command.Kind.newest : participation.newestCommand(of: id) }
+}

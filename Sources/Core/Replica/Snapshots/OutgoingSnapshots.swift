@@ -1,0 +1,70 @@
+import MoonraftRaftCore
+
+/// The snapshots that a leader owes or sends: what waits for a commit, when a failed transfer is repeated, and how fast
+/// the transfers run.
+struct OutgoingSnapshots {
+    /// Snapshots that wait until the backend holds everything applied.
+    private var owed: [SnapshotRequest] = []
+    private var retries = SnapshotRetries()
+    private var throttle = SnapshotThrottle()
+    /// The pace that the host knows.
+    private var pace = SnapshotPace()
+    /// The shortest and the longest wait before a failed transfer is repeated, in nanoseconds.
+    private let retryWaits: (first: UInt64, longest: UInt64)
+
+    init(_ configuration: ReplicaConfiguration) {
+        retryWaits = (
+            configuration.snapshotRetryMinimumMilliseconds &* 1_000_000,
+            configuration.snapshotRetryMaximumMilliseconds &* 1_000_000
+        )
+    }
+
+    var isOwing: Bool { !owed.isEmpty }
+
+    mutating func owe(_ request: SnapshotRequest) { owed.append(request) }
+
+    mutating func takeOwed() -> [SnapshotRequest] {
+        defer { owed = [] }
+        return owed
+    }
+
+    mutating func succeeded(to peer: NodeID) { retries.succeeded(peer) }
+
+    /// - Parameter reusedBytes: set for a transfer that the next one can continue.
+    mutating func failed(to peer: NodeID, reusedBytes: UInt64?, now: UInt64) {
+        retries.failed(peer, reusedBytes: reusedBytes, now: now, first: retryWaits.first, longest: retryWaits.longest)
+    }
+
+    /// The peer is reachable again, so the next attempt will probably succeed.
+    mutating func reconnected(_ peer: NodeID) { retries.endWait(for: peer) }
+
+    mutating func membersChanged(to members: [NodeID]) { retries.keep(members) }
+
+    mutating func leaderChanged() {
+        retries.removeAll()
+        throttle = SnapshotThrottle()
+    }
+
+    /// Records how long a client's request has taken.
+    mutating func observe(nanoseconds: UInt64) { throttle.observe(nanoseconds: nanoseconds) }
+
+    mutating func tick(isTransferring: Bool) { throttle.tick(isTransferring: isTransferring) }
+
+    /// The pace that the host must set; nil if it is unchanged.
+    ///
+    /// - Parameter exempt: the members to which no limit applies; nil if no transfer runs.
+    mutating func updatePace(exempt: (awaited: [NodeID], pressed: [NodeID])?) -> SnapshotPace? {
+        let next =
+            exempt.map { SnapshotPace(bytesPerSecond: throttle.bytesPerSecond, awaited: $0.awaited, pressed: $0.pressed) }
+            ?? SnapshotPace()
+        guard next != pace else { return nil }
+        pace = next
+        return next
+    }
+
+    /// The members whose failed transfers are to be repeated now. The quorum does not wait for a retry.
+    mutating func takeDueRetries(now: UInt64) -> [NodeID] {
+        for peer in pace.awaited { retries.endWait(for: peer) }
+        return retries.takeDue(now: now)
+    }
+}

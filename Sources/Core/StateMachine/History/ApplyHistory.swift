@@ -1,0 +1,55 @@
+// What the state machine records about its own past.
+
+import CMoonraftSupport
+import MoonraftKVCodec
+import MoonraftMVCC
+
+extension StateMachine {
+    /// Nil while this member has no state.
+    package var historySummary: HistorySummary? {
+        guard appliedIndex > 0 else { return nil }
+        var summary = HistorySummary()
+        summary.identity = history
+        summary.termStarts = termStarts
+        summary.appliedIndex = appliedIndex
+        summary.appliedTerm = appliedTerm
+        return summary
+    }
+
+    /// Records the first entry of a later term. Call it before the entry counts as applied.
+    func noteTermStart(index: UInt64, term: UInt64, data: [UInt8]) {
+        guard appliedIndex > 0, index == appliedIndex + 1 else { return }
+        let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
+        termStarts.append(TermStarts.Start(index: index, term: term, previousTerm: appliedTerm, checksum: checksum))
+    }
+
+    /// Applies {1 id, 2 time}. Each leader may propose one, and only the first has an effect.
+    func applyBeginHistory(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let fields = try NumberFields(body)
+        let time = UInt64(bitPattern: fields[2])
+        newestCommand = max(newestCommand, Command.Kind.beginHistory.rawValue)
+        history.assign(id: UInt64(bitPattern: fields[1]), time: time)
+        guard history.owesRevision else { return ApplyResult(revision: store.currentRevision) }
+        history.owesRevision = false
+        let revision = RestoredRevision.after(store.currentRevision, at: time)
+        store.adoptRevision(revision)
+        do throws(MVCCError) {
+            try store.compact(to: revision)
+        } catch {
+            throw ApplyError(error)
+        }
+        return ApplyResult(revision: revision, effect: .revisionRaised)
+    }
+}
+
+extension Command {
+    /// - Parameters:
+    ///   - id: a random number.
+    ///   - time: microseconds since 1970.
+    package static func beginHistory(id: UInt64, time: UInt64) -> [UInt8] {
+        var body = ByteWriter(capacity: 24)
+        body.uint64(1, id)
+        body.uint64(2, time)
+        return encode(kind: .beginHistory, origin: .core, body: body.bytes)
+    }
+}

@@ -1,0 +1,121 @@
+// The identity of a history. A bootstrap, a restore, an import and a forced new cluster each begin a history.
+//
+// etcd's cluster id cannot serve: it follows from flags, so two bootstraps share it, and a forced new cluster keeps it.
+// The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
+// history begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
+//
+// Stored as a protobuf message: {1 id, 2 cause, 3 beganAt, 4 ancestors*, 5 forkIndex, 6 owesRevision}.
+
+import MoonraftKVCodec
+
+/// Says which history a copy of the data belongs to, and where that history comes from.
+package struct HistoryIdentity: Equatable, Sendable {
+    /// What began a history. The numbers are stored.
+    package enum Cause: UInt8, Sendable {
+        /// The data is from a release before 0.6, which did not record it.
+        case unknown = 0
+        case bootstrap, restore, etcdImport, force
+    }
+
+    /// Older ancestors are forgotten.
+    static let maxAncestors = 16
+
+    /// Random; 0 until the first leader has assigned it, and for `Cause.unknown`.
+    package private(set) var id: UInt64 = 0
+    package private(set) var cause = Cause.unknown
+    /// When the id was assigned, in microseconds since 1970. It is always later than that of the parent.
+    package private(set) var beganAt: UInt64 = 0
+    /// The ids of the histories that this one has forked from, the parent first.
+    package private(set) var ancestors: [UInt64] = []
+    /// After a forced new cluster: the last log entry that it took over from its parent.
+    package private(set) var forkIndex: UInt64 = 0
+    /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
+    package var owesRevision = false
+
+    /// A history without a parent.
+    package init(_ cause: Cause = .unknown) { self.cause = cause }
+
+    /// Whether the first leader has yet to assign the id, or to raise the revision.
+    package var isPending: Bool { (id == 0 && cause != .unknown) || owesRevision }
+
+    /// The history that a restore of this one's backup begins.
+    package func restored() -> HistoryIdentity { child(.restore) }
+
+    /// The history that a member begins when it continues alone with a log that ends at `index`.
+    ///
+    /// - Parameters:
+    ///   - id: a random number.
+    ///   - time: microseconds since 1970.
+    package func forced(at index: UInt64, id: UInt64, time: UInt64) -> HistoryIdentity {
+        var child = child(.force)
+        child.forkIndex = index
+        child.assign(id: id, time: time)
+        return child
+    }
+
+    private func child(_ cause: Cause) -> HistoryIdentity {
+        var child = HistoryIdentity(cause)
+        child.ancestors = Array(([id] + ancestors).prefix(Self.maxAncestors))
+        child.beganAt = beganAt
+        child.owesRevision = owesRevision
+        return child
+    }
+
+    /// Does nothing if the history has an id.
+    mutating func assign(id: UInt64, time: UInt64) {
+        guard self.id == 0 else { return }
+        self.id = max(1, id)
+        beganAt = max(time, beganAt < .max ? beganAt + 1 : beganAt)
+    }
+
+    /// Whether both are one history. A member that has not applied the id yet is recognized by its ancestors.
+    package func isSame(as other: HistoryIdentity) -> Bool {
+        id != 0 && other.id != 0 ? id == other.id : ancestors == other.ancestors
+    }
+
+    /// Whether one descends from the other, or both from a third.
+    package func isRelated(to other: HistoryIdentity) -> Bool {
+        ([id] + ancestors).contains { $0 != 0 && ($0 == other.id || other.ancestors.contains($0)) }
+    }
+
+    /// Whether this history began before the other one. Of two different histories, at most one is older.
+    package func isOlder(than other: HistoryIdentity) -> Bool {
+        (isPending ? 1 : 0, beganAt, id) < (other.isPending ? 1 : 0, other.beganAt, other.id)
+    }
+}
+
+extension HistoryIdentity {
+    var stored: [UInt8] {
+        var writer = ByteWriter(capacity: 64)
+        writer.uint64(1, id)
+        writer.uint64(2, UInt64(cause.rawValue))
+        writer.uint64(3, beganAt)
+        // A nested message, because the writer leaves a plain 0 out.
+        for ancestor in ancestors { writer.nested(4) { $0.uint64(1, ancestor) } }
+        writer.uint64(5, forkIndex)
+        writer.bool(6, owesRevision)
+        return writer.bytes
+    }
+
+    /// Nil if the bytes are malformed.
+    init?(stored bytes: UnsafeRawBufferPointer) {
+        var reader = ProtoReader(bytes)
+        do {
+            while let tag = try reader.next() {
+                switch tag.field {
+                case 1: id = try reader.uint64(tag)
+                case 2: cause = Cause(rawValue: UInt8(clamping: try reader.uint64(tag))) ?? .unknown
+                case 3: beganAt = try reader.uint64(tag)
+                case 4:
+                    guard ancestors.count < Self.maxAncestors else { return nil }
+                    ancestors.append(UInt64(bitPattern: try NumberFields(try reader.slice(tag))[1]))
+                case 5: forkIndex = try reader.uint64(tag)
+                case 6: owesRevision = try reader.bool(tag)
+                default: try reader.skip(tag)
+                }
+            }
+        } catch {
+            return nil
+        }
+    }
+}

@@ -1,0 +1,81 @@
+import MoonraftKVCodec
+
+/// What a copy of the data shows about its past. Members compare these before they exchange anything else.
+///
+/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm}.
+package struct HistorySummary: Equatable, Sendable {
+    package var identity = HistoryIdentity()
+    package var termStarts = TermStarts()
+    /// An entry that the copy has applied. It may have applied later ones since.
+    package var appliedIndex: UInt64 = 0
+    package var appliedTerm: UInt64 = 0
+
+    /// The summary of a copy without data.
+    package init() {}
+
+    /// Whether the two have committed entries that cannot be in one log.
+    package func hasOtherEntries(than other: HistorySummary) -> Bool {
+        if termStarts.differs(from: other.termStarts) { return true }
+        let theirs = other.knownEntries
+        return knownEntries.contains { own in
+            theirs.contains { (own.index <= $0.index && own.term > $0.term) || (own.index >= $0.index && own.term < $0.term) }
+        }
+    }
+
+    private var knownEntries: [(index: UInt64, term: UInt64)] { termStarts.entries + [(appliedIndex, appliedTerm)] }
+
+    /// Whether both are copies of one history, at the same or at different points.
+    package func agrees(with other: HistorySummary) -> Bool {
+        identity.isSame(as: other.identity) && !hasOtherEntries(than: other)
+    }
+
+    /// Whether this copy has every entry that the other one has applied. Both must have the same cluster id.
+    package func contains(_ other: HistorySummary) -> Bool {
+        let isForcedFromOther = identity.cause == .force && identity.ancestors.first == other.identity.id
+        guard identity.isSame(as: other.identity) || isForcedFromOther, !hasOtherEntries(than: other) else { return false }
+        return other.appliedIndex <= (identity.isSame(as: other.identity) ? appliedIndex : identity.forkIndex)
+    }
+
+    /// The order of two copies that disagree; a tie-break that both sides compute alike.
+    package func isOlder(than other: HistorySummary) -> Bool {
+        guard identity.isSame(as: other.identity) else { return identity.isOlder(than: other.identity) }
+        // After a fork within one history, the latest terms began with different entries.
+        func rank(_ summary: HistorySummary) -> (UInt64, UInt32) {
+            (summary.appliedTerm, summary.termStarts.starts.last?.checksum ?? 0)
+        }
+        return rank(self) < rank(other)
+    }
+}
+
+extension HistorySummary {
+    package var encoded: [UInt8] {
+        var writer = ByteWriter(capacity: 256)
+        writer.message(1, identity.stored)
+        writer.message(2, termStarts.stored)
+        writer.uint64(3, appliedIndex)
+        writer.uint64(4, appliedTerm)
+        return writer.bytes
+    }
+
+    /// Nil if the bytes are malformed.
+    package init?(decoding bytes: UnsafeRawBufferPointer) {
+        var reader = ProtoReader(bytes)
+        do {
+            while let tag = try reader.next() {
+                switch tag.field {
+                case 1:
+                    guard let decoded = HistoryIdentity(stored: try reader.slice(tag)) else { return nil }
+                    identity = decoded
+                case 2:
+                    guard let decoded = TermStarts(stored: try reader.slice(tag)) else { return nil }
+                    termStarts = decoded
+                case 3: appliedIndex = try reader.uint64(tag)
+                case 4: appliedTerm = try reader.uint64(tag)
+                default: try reader.skip(tag)
+                }
+            }
+        } catch {
+            return nil
+        }
+    }
+}

@@ -1,0 +1,92 @@
+// The places at which the terms of a log begin. They outlive the compaction of the log and travel with snapshots, so two
+// members can tell whether they have committed the same entries, however far apart they are.
+//
+// Suppose A has applied entry 60 of term 2, and B says that term 3 begins at entry 11. Terms never decrease along a log,
+// so these are two logs: a majority has forgotten A's entries. Such a majority can also elect a second leader for
+// term 2. The checksums then differ, because each leader begins its term with an entry that holds a random number.
+//
+// Stored as a protobuf message: {1 starts* {1 index, 2 term, 3 previousTerm, 4 checksum}}.
+
+import MoonraftKVCodec
+
+/// The first applied entries of the latest terms. Any of them may be missing; each one is a fact by itself.
+package struct TermStarts: Equatable, Sendable {
+    struct Start: Equatable, Sendable {
+        var index: UInt64
+        var term: UInt64
+        /// The term of the entry before it.
+        var previousTerm: UInt64
+        /// CRC32C of its command.
+        var checksum: UInt32
+    }
+
+    /// A member that was away for more elections cannot be compared.
+    static let maxCount = 256
+
+    /// Ascending.
+    private(set) var starts: [Start] = []
+
+    package init() {}
+
+    mutating func append(_ start: Start) {
+        if starts.count == Self.maxCount { starts.removeFirst() }
+        starts.append(start)
+    }
+
+    /// The entries whose terms are known.
+    var entries: [(index: UInt64, term: UInt64)] {
+        starts.flatMap { [($0.index &- 1, $0.previousTerm), ($0.index, $0.term)] }
+    }
+
+    /// Whether the two begin a term with different entries.
+    func differs(from other: TermStarts) -> Bool {
+        starts.contains { own in other.starts.contains { $0.term == own.term && $0 != own } }
+    }
+}
+
+extension TermStarts {
+    var stored: [UInt8] {
+        var writer = ByteWriter(capacity: 20 * starts.count)
+        for start in starts {
+            writer.nested(1) {
+                $0.uint64(1, start.index)
+                $0.uint64(2, start.term)
+                $0.uint64(3, start.previousTerm)
+                $0.uint64(4, UInt64(start.checksum))
+            }
+        }
+        return writer.bytes
+    }
+
+    /// Nil if the bytes are malformed.
+    init?(stored bytes: UnsafeRawBufferPointer) {
+        var reader = ProtoReader(bytes)
+        do {
+            while let tag = try reader.next() {
+                guard tag.field == 1 else {
+                    try reader.skip(tag)
+                    continue
+                }
+                append(try Start(try reader.slice(tag)))
+            }
+        } catch {
+            return nil
+        }
+    }
+}
+
+extension TermStarts.Start {
+    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        self.init(index: 0, term: 0, previousTerm: 0, checksum: 0)
+        var reader = ProtoReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: index = try reader.uint64(tag)
+            case 2: term = try reader.uint64(tag)
+            case 3: previousTerm = try reader.uint64(tag)
+            case 4: checksum = UInt32(truncatingIfNeeded: try reader.uint64(tag))
+            default: try reader.skip(tag)
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+// Asks the peers that the settings name what they know. A sole voter dials nobody, so it would not notice that its data
+// directory is an old copy, or that its cluster runs beside another history.
+
+import MoonraftNode
+import MoonraftPeering
+import MoonraftReplica
+import MoonraftSettings
+import NIOCore
+
+/// Used by the main thread. The responses reach the replica like Hello messages.
+final class PeerSurvey {
+    /// A third of the time for which the replica remembers another history.
+    private static let intervalNanoseconds: UInt64 = 3_000_000_000
+
+    private let node: Node
+    private let requester: JoinRequester
+    private let identity: PeerIdentity
+    private var nextRound: UInt64 = 0
+
+    init(_ node: Node, _ settings: NodeConfiguration, tls: PeerTLS, loop: any EventLoop) {
+        self.node = node
+        requester = JoinRequester(PeerConfiguration(settings, tls), loop: loop)
+        identity = PeerWiring.identity(settings)
+    }
+
+    /// Asks before a sole voter elects itself. Waits for `peers.dial-timeout` at most; a silent peer is no obstacle.
+    func askBeforeServing(_ settings: NodeConfiguration) throws {
+        if node.isSoleVoter { try ask(settings, includesSpares: true).wait() }
+    }
+
+    /// Asks again while this member has conceded, and while it is alone although it wants others. Does not wait.
+    func repeatIfNeeded(_ settings: NodeConfiguration) {
+        let hasConceded = node.status.serving == .otherHistory
+        let isAlone = settings.cluster.isManaged && node.status.isSoleVoter.load(ordering: .relaxed)
+        guard hasConceded || isAlone, monotonicNanoseconds() >= nextRound else { return }
+        _ = ask(settings, includesSpares: hasConceded)
+    }
+
+    private func ask(_ settings: NodeConfiguration, includesSpares: Bool) -> EventLoopFuture<Void> {
+        nextRound = monotonicNanoseconds() &+ Self.intervalNanoseconds
+        let wanted = settings.cluster.wantedMembers
+        let listed = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
+        let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
+        let own = identity.peerURLs + node.options.ownPeerURLs
+        let urls = (listed + spares).filter { !own.contains($0) }
+        return requester.survey(urls, as: identity).map { [node] responses in
+            for response in responses {
+                var hello = response.hello
+                hello.isOfOtherCluster = response.clusterID != node.clusterID
+                // The address of a spare may belong to an unrelated cluster.
+                let listsThisMember = response.members.contains { $0.peerURLs.contains(where: own.contains) }
+                if !hello.isOfOtherCluster || listsThisMember || listed.contains(response.url) { node.receivedHello(hello) }
+            }
+        }
+    }
+}
