@@ -96,7 +96,7 @@ struct Etcdutl: ParsableCommand {
                 warn("warning: --wal-dir has no effect: the write-ahead log is in the data directory")
             }
             var restore = SnapshotRestore(file, options)
-            restore.revisionBump = bumpRevision
+            restore.revisionBump = .amount(bumpRevision)
             restore.skipsDigest = skipHashCheck
             let outcome = try restore.runShowingProgress()
             // etcdutl writes only to standard error.

@@ -45,7 +45,6 @@ final class LoopContext {
 
     var term: UInt64 { status.term.load(ordering: .relaxed) }
 
-    /// Whether this member is a learner. A learner serves only the methods with ``Method/isServedByLearner``.
     /// The status that a client gets for an error. Damaged data is lost only on a sole voter. Any other member is about to
     /// repair it, and clients repeat a request elsewhere only after UNAVAILABLE.
     func shown(_ error: RPCStatus) -> RPCStatus {
@@ -53,6 +52,7 @@ final class LoopContext {
         return isDamage && !status.isSoleVoter.load(ordering: .relaxed) ? .repairing : error
     }
 
+    /// Whether this member is a learner. A learner serves only the methods with ``Method/isServedByLearner``.
     var isLearner: Bool { status.isLearner.load(ordering: .relaxed) }
 
     /// Whether the client accepts responses only from a member that knows a leader.

@@ -134,6 +134,7 @@ extension RPCStatus {
     static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
     static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)
     static let requestTooLarge = RPCStatus(.requestTooLarge as NodeError)
+    static let repairing = RPCStatus(.unavailable, "moonraft: this member is repairing its database; use another one")
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }
@@ -147,7 +148,7 @@ extension RPCStatus {
         case .awaitingMigration: self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd")
         case .importing: self.init(ApplyError.importing)
         case .awaitingRevision: self.init(.unavailable, "moonraft: the restored cluster waits for its first leader")
-        case .repairing: self.init(.unavailable, "moonraft: this member is repairing its database; use another one")
+        case .repairing: self = .repairing
         case .stalled: self.init(.unavailable, "moonraft: this member has stopped applying, probably because its disk hangs; use another one")
         case .otherHistory: self.init(.unavailable, "moonraft: this member belongs to another history than its cluster; use another one")
         case .evicted: self.init(.unavailable, "moonraft: this member no longer belongs to its cluster; use another one")

@@ -156,7 +156,7 @@ final class HTTPEndpoints {
     private var obstacle: String? {
         let serving = context.status.serving
         guard !serving.isReady, let status = RPCStatus(serving) else { return nil }
-        return [status.message, context.status.advice.withLock { $0 }].compactMap(\.self).joined(separator: "; ")
+        return context.status.advice.withLock { $0 }.map { "\(status.message); \($0)" } ?? status.message
     }
 
     private func respondToHealthCheck(_ responder: HTTPResponder, reason: String) {

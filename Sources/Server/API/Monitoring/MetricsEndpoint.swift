@@ -4,6 +4,7 @@ import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStateMachine
 
 /// Statistics of one event loop for `/metrics`.
