@@ -20,7 +20,7 @@ extension RaftCore {
 
     /// The next committed membership change that keeps this halted member from campaigning; nil if there is none.
     package var changeWhileHalted: Entry? {
-        guard isHalted, pendingInstall == nil, leader == nil, !confState.voters.isEmpty,
+        guard isHalted, pendingInstall == nil, role != .leader, !confState.voters.isEmpty,
             let index = unappliedConfigChanges.first, index <= min(commitIndex, log.stableIndex)
         else { return nil }
         return log.entry(at: index)

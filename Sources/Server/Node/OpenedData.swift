@@ -224,7 +224,7 @@ private struct Place {
                     \(own.joined(separator: ",")); add it first (member add)
                     """)
         }
-        // After an import from etcd, only the published client URLs show that an id has taken part.
+        // After an import from etcd no incarnation is known.
         if found.incarnations[member.id] != nil || !member.clientURLs.isEmpty {
             let id = String(member.id, radix: 16)
             throw NodeStartError(

@@ -74,10 +74,10 @@ struct PeerCheck {
     /// Whether the peer's id has taken part with another data directory than its present one.
     private var hasLostDirectory: Bool {
         if let known = own.incarnations[peer] { return theirs.incarnation != 0 && theirs.incarnation != known }
-        // After an import from etcd no incarnation is known. But a member that has published its client URLs has had a log.
+        // After an import from etcd no incarnation is known.
         let isEmpty = (theirs.history?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
         return isEmpty && theirs.newestCommand >= Command.Kind.beginHistory.rawValue && !view.holdsNothing
-            && view.member(peer)?.clientURLs.isEmpty == false
+            && view.member(peer)?.hasTakenPart(in: view.history?.identity) == true
     }
 
     var oldRelease: HandshakeRejection? {

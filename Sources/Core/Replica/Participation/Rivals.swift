@@ -31,10 +31,10 @@ struct Rival: Equatable {
 struct Rivals {
     /// A member dials again within two seconds, so a rival is forgotten soon after its process has stopped.
     static let lifetimeNanoseconds: UInt64 = 10_000_000_000
-    /// More than a cluster has members. Beyond it, the rival that was silent longest is forgotten.
+    /// More than a cluster has members. Beyond it, each new rival replaces the last one.
     static let maxCount = 32
 
-    /// The one that was seen last is at the end.
+    /// In the order in which they were first met, so the message for the operator does not change.
     private(set) var all: [Rival] = []
     private(set) var concession = Standing.Concession.none
     /// The rival because of which this member serves nobody. Nil for a relayed concession.
@@ -44,18 +44,17 @@ struct Rivals {
 
     /// - Returns: whether the process was not known as a rival.
     mutating func meet(_ rival: Rival) -> Bool {
-        let wasKnown = forget(rival.id, incarnation: rival.incarnation)
-        if all.count == Self.maxCount { all.removeFirst() }
+        if let position = all.firstIndex(where: { $0.id == rival.id && $0.incarnation == rival.incarnation }) {
+            all[position] = rival
+            return false
+        }
+        if all.count == Self.maxCount { all.removeLast() }
         all.append(rival)
-        return !wasKnown
+        return true
     }
 
-    /// - Returns: whether the process was a rival.
-    @discardableResult
-    mutating func forget(_ id: NodeID, incarnation: UInt64) -> Bool {
-        guard let position = all.firstIndex(where: { $0.id == id && $0.incarnation == incarnation }) else { return false }
-        all.remove(at: position)
-        return true
+    mutating func forget(_ id: NodeID, incarnation: UInt64) {
+        all.removeAll { $0.id == id && $0.incarnation == incarnation }
     }
 
     /// Whether the messages of a peer must not reach Raft. Only this conflict can arise on an open connection.

@@ -53,3 +53,11 @@ extension Command {
         return encode(kind: .beginHistory, origin: .core, body: body.bytes)
     }
 }
+
+extension Member {
+    /// Whether this id has had a log, so that it must not return with an empty one. A member publishes its client URLs
+    /// through the log. Some versions of etcd do not store these, so there a name counts too.
+    package func hasTakenPart(in history: HistoryIdentity?) -> Bool {
+        !clientURLs.isEmpty || (history?.cause == .etcdImport && !name.isEmpty)
+    }
+}
