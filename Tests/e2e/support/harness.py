@@ -15,7 +15,7 @@ import socket
 import subprocess
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import grpc
@@ -244,7 +244,8 @@ class Command:
 
     def __init__(self, command, env=None):
         self.process = subprocess.Popen([str(c) for c in command], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                        stderr=subprocess.PIPE, env=dict(os.environ, **(env or {})))
+                                        stderr=subprocess.PIPE, env=dict(os.environ, **(env or {})),
+                                        start_new_session=True)
         self._pending = b""
 
     def type(self, line):
@@ -271,8 +272,10 @@ class Command:
         return self.process.returncode, (self._pending + out).decode(), errors.decode()
 
     def close(self):
-        self.process.kill()
-        self.process.communicate()
+        """Also ends the programs that the command has started. It does not read the pipes, which those could keep open."""
+        with suppress(ProcessLookupError, BrokenPipeError), self.process:
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
 
 
 # ---------------------------------------------------------------------------------------------------------------

@@ -26,7 +26,7 @@ enum ChildProcess {
             let reason = String(cString: strerror(status)).lowercased()
             return Failure(reason: "exec: \(GoText.quote(name)): \(reason)", code: 1)
         }
-        Interruption.child.store(process, ordering: .relaxed)
+        Interruption.forward(to: process)
         let ended = OneShot<Void>()
         NIOThreadPool.singleton.submit { [process] _ in
             // Leaves the process unreaped, so that its id cannot belong to another one when a signal is sent.
@@ -41,7 +41,7 @@ enum ChildProcess {
                 await ended.wait()
             }
         }
-        Interruption.child.store(0, ordering: .relaxed)
+        Interruption.stopForwarding()
         var result: Int32 = 0
         while waitpid(process, &result, 0) < 0, errno == EINTR {}
         let signal = result & 0x7F
