@@ -1,4 +1,5 @@
 import HeapModule
+import MoonraftKVCodec
 
 /// The progress of the physical compaction.
 ///
@@ -28,20 +29,16 @@ struct CompactionState {
     mutating func takeObsolete(maximumRuns: Int) -> [Revision] {
         var taken: [Revision] = []
         var runs = 0
+        var previous: RevisionKey?
         while let next = obsolete.min, taken.count / Self.recordsPerRun < maximumRuns {
-            if taken.last.map(next.follows) != true { runs += 1 }
+            let key = RevisionKey(main: next.main, sub: next.sub)
+            if previous.map(key.follows) != true { runs += 1 }
+            previous = key
             if runs > maximumRuns { break }
             taken.append(obsolete.removeMin())
         }
         // A heap keeps its memory.
         if obsolete.isEmpty { (obsolete, isDeleting) = (Heap(), false) }
         return taken
-    }
-}
-
-extension Revision {
-    /// Whether this is the next change of the same transaction, or the first of the next one.
-    fileprivate func follows(_ other: Revision) -> Bool {
-        main == other.main ? sub == other.sub &+ 1 : main == other.main &+ 1 && sub == 0
     }
 }

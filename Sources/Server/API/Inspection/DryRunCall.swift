@@ -98,11 +98,9 @@ final class DryRunCall {
 
     private func entry(_ message: UnsafeRawBufferPointer) -> [UInt8] {
         let kind: Command.Kind = method == .put ? .put : method == .deleteRange ? .deleteRange : .txn
-        var entry = Command.encode(kind: kind, body: message, caller: request.caller, activation: request.activation)
-        if let requirements = evaluation?.dryRun?.requirements {
-            entry = Command.requiring(requirements.encoded, for: entry)
-        }
-        return evaluation?.draft.map { Command.adding($0.encoded, to: entry) } ?? entry
+        let command = Command.encode(kind: kind, body: message, caller: request.caller, activation: request.activation)
+        return Command.entry(
+            command, requirements: evaluation?.dryRun?.requirements?.encoded, additions: evaluation?.draft?.encoded)
     }
 
     private func checked(_ result: DryRunResult) {

@@ -49,8 +49,7 @@ final class AuditTrail {
 
     /// The log entry with the requirements and additions, if there are any.
     func entry(for command: [UInt8]) -> [UInt8] {
-        let entry = requirements.map { Command.requiring($0.encoded, for: command) } ?? command
-        return additions.map { Command.adding($0.encoded, to: entry) } ?? entry
+        Command.entry(command, requirements: requirements?.encoded, additions: additions?.encoded)
     }
 
     /// Evaluates the request again if its entry has had a conflict. That ends this trail.
@@ -132,5 +131,13 @@ extension RPCStatus {
     /// Whether a plugin, a missing permission or a wrong credential is the reason.
     fileprivate var isDenial: Bool {
         isFromPlugin || code == .permissionDenied || code == .unauthenticated || self == .authenticationFailed
+    }
+}
+
+extension Command {
+    /// The log entry for a command with what plugins require and add, both encoded.
+    static func entry(_ command: [UInt8], requirements: [UInt8]?, additions: [UInt8]?) -> [UInt8] {
+        let entry = requirements.map { requiring($0, for: command) } ?? command
+        return additions.map { adding($0, to: entry) } ?? entry
     }
 }

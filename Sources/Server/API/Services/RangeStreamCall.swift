@@ -121,29 +121,7 @@ final class RangeStreamCall: CallHandler {
     /// Sends one chunk. Returns true if it was the last.
     private func sendChunk(_ call: ServerCall) throws -> Bool {
         var body = ByteWriter(capacity: 4096)
-        var outcome: Result<RangeResult, MVCCError>?
-        message.withUnsafeBytes { bytes in
-            guard let request = try? RangeRequestView(bytes) else { return }
-            var query = RangeQuery(request)
-            if revision != 0 { query.revision = revision }
-            query.limit = min(remaining ?? .max, chunkKeys)
-            // The next values may be much larger than those before. The first chunk has ten keys and must count all.
-            if nextKey != nil { query.maximumBytes = context.options.maxRequestBytes }
-            outcome = Result { () throws(MVCCError) in
-                guard let nextKey else {
-                    return try context.node.store.range(
-                        query, reader: context.reader, into: &body)
-                }
-                let next: Result<RangeResult, MVCCError> = nextKey.withUnsafeBytes { key in
-                    query.key = key
-                    return Result { () throws(MVCCError) in
-                        try context.node.store.range(query, reader: context.reader, into: &body)
-                    }
-                }
-                return try next.get()
-            }
-        }
-        guard let result = try outcome?.get() else { return true }
+        let result = try readChunk(into: &body)
         if revision == 0 {
             // Later chunks show the same revision, so one check covers them.
             try message.withUnsafeBytes { try path.access.checkRead(call, .rangeStream, $0, by: caller) }
@@ -175,6 +153,23 @@ final class RangeStreamCall: CallHandler {
             chunkKeys = max(1, chunkKeys / 2)
         }
         return false
+    }
+
+    private func readChunk(into body: inout ByteWriter) throws -> RangeResult {
+        try message.withUnsafeBytes { bytes in
+            try (nextKey ?? []).withUnsafeBytes { key in
+                var query = RangeQuery(try RangeRequestView(bytes))
+                query.limit = min(remaining ?? .max, chunkKeys)
+                if nextKey != nil {
+                    query.key = key
+                    query.revision = revision
+                    // The next values may be much larger than those before. The first chunk has ten keys and must count
+                    // all.
+                    query.maximumBytes = context.options.maxRequestBytes
+                }
+                return try context.node.store.range(query, reader: context.reader, into: &body)
+            }
+        }
     }
 
     private var requestedRevision: Int64? {
