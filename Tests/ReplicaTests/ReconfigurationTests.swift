@@ -42,6 +42,13 @@ import Testing
         #expect((asked.memberIDs != nil) == isAllowed)
     }
 
+    @Test func aVoterMayComeWhileOneOfFiveIsDown() throws {
+        let cluster = try Cluster.led(5)
+        cluster.crash(5)
+        try cluster.pass(ticks: 12)
+        #expect(try cluster.change(.newVoter(9)).memberIDs == [1, 2, 3, 4, 5, 9])
+    }
+
     @Test(arguments: [9, 10]) func aVoterIsDownAfterAnElectionTimeoutOfSilence(ticks: Int) throws {
         let cluster = try Cluster.led()
         cluster.crash(3)

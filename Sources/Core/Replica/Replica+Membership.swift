@@ -91,10 +91,10 @@ extension Replica {
         if let error = machine.checkMembership(list.changes) { return NodeError(error) }
         if hasTooManyLearners(list.changes) { return .tooManyLearners }
         guard configuration.strictReconfiguration else { return nil }
-        for change in list.changes {
-            if let error = strictRejection(of: change) { return error }
+        let voters = machine.members.filter { !$0.isLearner }.map {
+            QuorumGuard.Voter(id: $0.id, hasStarted: !$0.name.isEmpty, isReachable: isReachable($0.id))
         }
-        return nil
+        return list.changes.compactMap(QuorumGuard(voters: voters).rejection(of:)).first
     }
 
     /// Whether the changes would exceed the limit on learners.
@@ -110,36 +110,6 @@ extension Replica {
             }
         }
         return false
-    }
-
-    /// etcd's rules for keeping a quorum of members that have started and are reachable (server/etcdserver/server.go:
-    /// mayAddMember, mayRemoveMember, mayPromoteMember; server/etcdserver/api/membership/cluster.go: IsReadyTo…).
-    private func strictRejection(of change: MembershipChange) -> NodeError? {
-        let voters = machine.members.filter { !$0.isLearner }
-        let started = voters.count { !$0.name.isEmpty }
-        switch change {
-        case .add(let member):
-            // A learner does not count for any quorum. etcd refuses to add one while a voter is down, but that is
-            // exactly when a dead member must be replaced.
-            if member.isLearner { return nil }
-            let needed = (voters.count + 1) / 2 + 1
-            // A single member may always get a second one, so that a cluster can be rebuilt from it.
-            let isRebuilding = started == 1 && voters.count == 1
-            if started < needed, !isRebuilding { return .notEnoughStartedMembers }
-            return voters.allSatisfy { isReachable($0.id) } ? nil : .unhealthyCluster
-        case .remove(let id):
-            guard let gone = voters.first(where: { $0.id == id }) else { return nil }
-            let left = voters.count - 1
-            let stillStarted = started - (gone.name.isEmpty ? 0 : 1)
-            if left == 0 || stillStarted < left / 2 + 1 { return .notEnoughStartedMembers }
-            // A member that is down does not belong to the working quorum.
-            if !isReachable(id) { return nil }
-            let active = voters.count { isReachable($0.id) }
-            return active - 1 < 1 + (voters.count - 1) / 2 ? .unhealthyCluster : nil
-        case .promote:
-            let needed = (voters.count + 1) / 2 + 1
-            return started + 1 < needed ? .notEnoughStartedMembers : nil
-        }
     }
 
     /// Whether this member has heard from `id` within an election timeout.
