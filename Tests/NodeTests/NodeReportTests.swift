@@ -225,7 +225,7 @@ import Testing
         options.mailboxCapacity = 4
         func fill(_ node: Node) {
             #expect((0..<5).count { _ in node.propose(Command.leaseRevoke(id: 7), waiter: nil) } == 4)
-            let report = PeerMessage.report(CompactionReport(from: 9, to: node.memberID, compactRevision: 1, hash: 1))
+            let report = PeerMessage.integrity(IntegrityMessage(from: 9, to: node.memberID, body: .diverged))
             let dropped = [3, 3, 5].map { count in
                 node.received(Array(repeating: report, count: count))
                 return node.status.droppedMessages.load(ordering: .relaxed)

@@ -70,6 +70,7 @@ final class NotedLinks: PeerLinks {
     func send(_ messages: [PeerMessage]) {}
     func sendHello(as peerInfo: PeerInfo) { peerInfos.add(peerInfo) }
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?) { responses.add((handshake, rejection)) }
+    func disconnect(_ peer: NodeID) {}
     func setMembers(_ members: [Member], removed: [NodeID]) { self.members.add((members.map(\.id), removed)) }
     func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void

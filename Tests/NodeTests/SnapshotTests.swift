@@ -225,7 +225,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         var restore = SnapshotRestore(
             snapshot: path, dataDirectory: scratch.path + "/new/\(name)", name: name,
             members: newMembers, clusterToken: "fresh")
-        restore.revisionBump = bump
+        restore.revisionBump = .amount(bump)
         restore.wal.segmentBytes = 1 << 20
         restore.backend.mapBytes = 1 << 30
         return (try restore.run(), restore.dataDirectory)

@@ -56,7 +56,7 @@ import Testing
         #expect(report.hasDigest && !report.isFromEtcd && report.version == ProductVersion.storage)
 
         let restored = try restore().run()
-        #expect(restored.revision == 1_000_000_006 && restored.revisionBump == 1_000_000_000)
+        #expect(restored.revision > 1_000_000_006 && restored.isCompacted)
         #expect(restored.totalKeys == 1 && restored.laterEntries == 0 && !restored.isFromEtcd)
     }
 
@@ -94,11 +94,11 @@ import Testing
         #expect(bare?.description.contains("snapshot missing hash") == true)
 
         restore.skipsDigest = true
-        restore.revisionBump = UInt64(Int64.max / 2 - 5)
+        restore.revisionBump = .amount(1 << 53 - 6)
         let high = #expect(throws: SnapshotError.self) { try restore.run() }
-        #expect(high?.description.hasSuffix("leaves no room for new revisions") == true)
-        restore.revisionBump = UInt64(Int64.max / 2 - 6)
-        #expect(try restore.run().revision == Int64.max / 2)
+        #expect(high?.description.contains("leaves no room for new revisions") == true)
+        restore.revisionBump = .amount(1 << 53 - 7)
+        #expect(try restore.run().revision == 1 << 53 - 1)
     }
 
     @Test func eachStepOfACheckReportsItsProgressFromTheBeginning() throws {

@@ -139,16 +139,19 @@ private func put(_ key: String) -> [UInt8] {
 @Test func onlyThePeerLoopOfAFollowerLetsOtherWorkWaitForTheDisk() {
     let onPeerLoop = TurnLoops(clients: TestLoop(), peers: TestLoop(isCurrent: true))
     let onClientLoop = TurnLoops(clients: TestLoop(isCurrent: true), peers: TestLoop())
-    #expect(onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasOtherWork: true))
-    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasOtherWork: true))
-    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasOtherWork: true))
-    #expect(onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasOtherWork: false))
+    #expect(onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasPeers: true, hasOtherWork: true))
+    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: true, hasOtherWork: true))
+    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasPeers: true, hasOtherWork: true))
+    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: true, hasOtherWork: false))
+    #expect(onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: false, hasOtherWork: false))
 }
 
 /// The batch could overtake those at the log's thread, or a stalled disk could stop ticks and reads.
 @Test(arguments: [false, true]) func noTurnWaitsForABusyOrSlowLog(hasOtherWork: Bool) {
     let onPeerLoop = TurnLoops(peers: TestLoop(isCurrent: true))
-    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: false, role: .follower, hasOtherWork: hasOtherWork))
+    #expect(
+        !onPeerLoop.mayWaitForDisk(
+            isLogIdleAndQuick: false, role: .follower, hasPeers: true, hasOtherWork: hasOtherWork))
 }
 
 /// The loop must wake up to send the responses, so it also applies the entries.

@@ -17,8 +17,8 @@ struct SplitMix: RandomNumberGenerator {
 }
 
 private let integrityBodies: [IntegrityMessage.Body] = [
-    .hashRequest(round: -1, index: .max, includesHistory: true), .historyHash(round: 2, hash: 1),
-    .hash(round: 3, hash: .max), .diverged, .repairRequest(index: 9),
+    .hashRequest(HashRequest(round: .max, index: .max, depth: .history, agreedRound: 2)),
+    .hashReport(HashReport(round: 3, hash: .max, origin: .max)), .diverged, .repairRequest(index: 9),
 ]
 
 /// One message of every kind and shape.
@@ -62,7 +62,6 @@ func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [Pe
     return bodies.map { .raft(Message(from: from, to: to, term: 77, body: $0)) }
         + requests.map { .request(PeerRequest(from: from, to: to, term: 5, run: .max, number: 300, body: $0)) }
         + responses.map { .response(PeerResponse(from: from, to: to, run: 1, number: 2, count: 3, body: $0)) }
-        + [.report(CompactionReport(from: from, to: to, compactRevision: -5, hash: .max))]
         + integrityBodies.map { PeerMessage.integrity(IntegrityMessage(from: from, to: to, body: $0)) }
 }
 

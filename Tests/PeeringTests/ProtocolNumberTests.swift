@@ -56,13 +56,19 @@ import Testing
                 .response(PeerResponse(from: 1, to: 2, run: 4, number: 5, count: 6, body: body)), kind,
                 [4, 5, 6] + fields)
         }
-        try expect(.report(CompactionReport(from: 1, to: 2, compactRevision: 4, hash: 5)), 32, [4, 5])
+        let request = HashRequest(round: 4, index: 5, depth: .file, agreedRound: 3)
+        try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .hashRequest(request))), 45, [4, 5, 2, 3])
+        let report = HashReport(round: 4, hash: 5, origin: 6)
         try expect(
-            .integrity(IntegrityMessage(from: 1, to: 2, body: .hashRequest(round: 4, index: 5, includesHistory: true))),
-            40, [4, 5, 1])
-        try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .hash(round: 4, hash: 5))), 41, [4, 5])
+            .integrity(IntegrityMessage(from: 1, to: 2, body: .hashReport(report))), 46, [4, 5, 6, 0, 0, 0, 0, 0, 0, 0])
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .diverged)), 42, [])
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .repairRequest(index: 5))), 43, [5])
+    }
+
+    @Test(arguments: [32, 40, 41, 44] as [UInt8]) func theHashesOfEarlierReleasesAreIgnored(kind: UInt8) throws {
+        let bytes = [kind, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4, 5]
+        let message = try bytes.withUnsafeBytes { try PeerMessage(decoding: $0) }
+        #expect(message == .integrity(IntegrityMessage(from: 1, to: 2, body: .obsolete)))
     }
 
     @Test func errorsAndRejectionsKeepTheirNumbers() {

@@ -303,8 +303,9 @@ struct Simulation {
                 try hosts[to].step(envelope)
                 note(envelope.message.body, before, hosts[to].core)
             } catch {
-                if error.isFatal { throw failure("\(trace(envelope.message)): \(error)") }
-                if error == .malformed || error == .misaddressed {
+                switch error {
+                case .unknownPeer, .notInSnapshot: break
+                case .malformed, .misaddressed, .secondLeader, .conflictBelowCommit, .commitBeyondLog:
                     throw failure("\(trace(envelope.message)): \(error)")
                 }
             }

@@ -198,36 +198,4 @@ import Testing
         #expect(releases.map(\.keepFrom) == [1, 6, 16])
         #expect(releases.map(\.commit) == [11, 21, 31])
     }
-
-    // MARK: Divergence
-
-    @Test(arguments: [1, 3] as [NodeID]) func theMemberWithAnotherHashGetsTheAlarm(member: NodeID) throws {
-        let cluster = try Cluster.led()
-        for id in cluster.ids { try cluster.give(.compactionHashed(compactRevision: 4, hash: 7), to: id) }
-        #expect(try cluster.replica(1).machine.alarms.isEmpty)
-        for id in cluster.ids {
-            try cluster.give(.compactionHashed(compactRevision: 5, hash: id == member ? 8 : 7), to: id)
-        }
-        let raised = NodeLogEvent.alarmRaised(
-            .corrupt, MemberName(id: member, name: "m\(member)"), by: .automatic, use: nil)
-        for id in cluster.ids {
-            #expect(try cluster.replica(id).machine.alarms == [Alarm(member: member, type: .corrupt)])
-            #expect(cluster.logEvents[id] == [raised])
-        }
-    }
-
-    @Test func aHashIsRepeatedEveryFiveElectionTimeouts() throws {
-        let cluster = try Cluster.led()
-        let report = PeerMessage.report(CompactionReport(from: 2, to: 1, compactRevision: 5, hash: 7))
-        try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 2)
-        #expect(cluster.sent.last == report)
-        #expect(try cluster.ticks { cluster.sent.count { $0 == report } == 2 } == 50)
-    }
-
-    @Test func theHashOfANonMemberRaisesNoAlarm() throws {
-        let cluster = try Cluster.led(1)
-        try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 1)
-        try cluster.give(.received(.report(CompactionReport(from: 9, to: 1, compactRevision: 5, hash: 8))), to: 1)
-        #expect(try cluster.replica(1).machine.alarms.isEmpty)
-    }
 }

@@ -75,8 +75,28 @@ func wantedMembers(_ size: Int) -> WantedMembers {
 
     @Test func theConfigurationOfAStoppingMemberDoesNotCount() {
         var plan = plan(sizes: [1, 3, 3])
-        (plan.members[1].isStopping, plan.members[2].isReachable) = (true, false)
+        (plan.members[1].isStopping, plan.members[2].isStopping) = (true, true)
+        plan.members[2].isReachable = false
         #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
+    }
+
+    @Test func aVoterThatIsDownCountsAgainstAShrink() {
+        var one = plan(sizes: [1, 3, 3])
+        (one.members[1].isStopping, one.members[2].isReachable) = (true, false)
+        #expect(one.nextStep == nil)
+        var two = plan(sizes: [2, 2, 5, 5, 5])
+        (two.members[3].isReachable, two.members[4].isReachable) = (false, false)
+        #expect(two.nextStep == nil)
+    }
+
+    @Test func theMembersThatStayAreVerifiedBeforeAVoterIsRemoved() {
+        var plan = plan(sizes: [2, 2, 2])
+        plan.members[1].isVerified = false
+        #expect(plan.nextStep == .verify)
+        (plan.members[1].isVerified, plan.members[2].isVerified) = (true, false)
+        #expect(plan.nextStep == .remove(3, .unwanted(size: 2)))
+        plan.doMembersDiffer = true
+        #expect(plan.nextStep == nil)
     }
 
     @Test func membersThatAreDownGoFirstAndTheLeaderLast() {

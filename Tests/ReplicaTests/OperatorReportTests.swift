@@ -115,7 +115,7 @@ import Testing
         let before = replica.statistics.rejectedMessages
         let complaints = try ([3, 0x1F] as [NodeID]).map { sender in
             let message = Message(from: sender, to: 1, term: replica.term, body: .readRequest(id: 1))
-            return try cluster.effects(of: .received(.raft(message)), at: 1).complaint?.prefix(21)
+            return try cluster.effects(of: .received(.raft(message)), at: 1).warnings.first?.prefix(21)
         }
         #expect(complaints == [nil, "message of member 1f:"])
         #expect(replica.statistics.rejectedMessages == before + 2)
@@ -203,7 +203,7 @@ import Testing
         let hello = PeerHello(peer: 2, peerInfo: try cluster.replica(2).peerInfo, handshake: 1)
         try cluster.give(.receivedHello(hello), to: 1)
         var complaints: [Int: String] = [:]
-        for tick in 1...60 { complaints[tick] = try cluster.effectsOfTick(at: 1).complaint }
+        for tick in 1...60 { complaints[tick] = try cluster.effectsOfTick(at: 1).warnings.first }
 
         let waits = "this member is new: it neither votes nor stands for election until it has heard from member 3 (m3)"
         let limited = [

@@ -106,6 +106,22 @@ import Testing
         #expect(try cluster.replica(3).role == .leader && cluster.version(of: "b", at: 2) == 1)
     }
 
+    @Test(arguments: [[.newLearner(4)], [.newLearner(4), .remove(4)]] as [[MembershipChange]])
+    func membershipChangesDuringARepairDoNotPreventAnElection(changes: [MembershipChange]) throws {
+        let cluster = try cluster()
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        _ = try cluster.failSnapshots()
+        for change in changes { #expect(try cluster.change(change).memberIDs != nil) }
+        cluster.crash(3)
+        #expect(try cluster.put("b", by: 1).wasApplied)
+        cluster.crash(1)
+        try cluster.start(3)
+        try cluster.expectRepair(of: 2)
+        #expect(
+            try cluster.version(of: "b", at: 2) == 1
+                && cluster.replica(2).raft.confState == cluster.replica(3).raft.confState)
+    }
+
     @Test func aMemberWithoutItsDatabaseKeepsItsVote() throws {
         let cluster = try cluster()
         let before = try cluster.replica(2).raft.hardState
@@ -170,16 +186,29 @@ import Testing
         try cluster.pass(ticks: 30)
         for member in cluster.ids {
             let replica = try cluster.replica(member)
-            #expect(replica.machine.alarms.isEmpty && replica.statistics.repairsStarted == (member == id ? 1 : 0))
+            #expect(replica.machine.alarms.isEmpty && replica.statistics.repairs == (member == id ? 1 : 0))
         }
         #expect(try cluster.version(of: "stray", at: id) == 0)
+    }
+
+    @Test func aWrongCopyAndItsCopyDoNotReplaceTheRightOne() throws {
+        let cluster = try cluster()
+        try cluster.diverge(1)
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        try cluster.sendSnapshots()
+        try cluster.pass(ticks: 30)
+        #expect(try cluster.replica(1).machine.hasCorruptAlarm && !cluster.replica(3).isRepairing)
+
+        try cluster.give(.damaged(.file("bad page")), to: 3)
+        try cluster.pass(ticks: 30)
+        #expect(cluster.snapshots.isEmpty, "nothing is repaired while it is unclear who is right")
     }
 
     @Test func aDamagedSoleVoterDoesNotOutvoteItsLearner() throws {
         let cluster = try cluster(1)
         try cluster.give(.damaged(.file("bad page")), to: 1)
         let replica = try cluster.replica(1)
-        replica.compareRunningHash(of: 1, round: 1, hash: 7, now: cluster.now)
+        replica.compare(HashReport(round: 1, hash: 7, origin: 1), of: 1, now: cluster.now)
         #expect(replica.statistics.hashComparisons == 0)
     }
 

@@ -165,7 +165,7 @@ import Testing
         let effects = try cluster.effects(of: .received(.request(request)), at: 1)
         let rejection = PeerResponse(from: 1, to: 2, run: 5, number: 7, count: 2, body: .rejected(.requestTooLarge))
         #expect(effects.messages == [.response(rejection)])
-        #expect(effects.complaint?.contains("member 2 ") == true)
+        #expect(effects.warnings.first?.contains("member 2 ") == true)
         #expect(try cluster.version(of: "k", at: 1) == 0)
     }
 }

@@ -48,7 +48,8 @@ extension Replica {
     /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
     ///   another effect on the other members.
     private func apply(_ entry: Entry, _ time: LeaseTime, _ now: UInt64) -> Bool {
-        precondition(!isRepairing && installing == nil, "entry \(entry.index) is applied to a state that awaits a snapshot")
+        precondition(
+            !isRepairing && installing == nil, "entry \(entry.index) is applied to a state that awaits a snapshot")
         precondition(
             entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
             "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")

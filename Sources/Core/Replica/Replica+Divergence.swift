@@ -47,7 +47,9 @@ extension Replica {
     func compareHashes(_ now: UInt64) {
         for report in exchange(&ownHashReports, with: []) { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
-        let peers = raft.progress.filter { $0.id != raft.id && newestCommand(of: $0.id) >= Command.Kind.beginHistory.rawValue }
+        let peers = raft.progress.filter {
+            $0.id != raft.id && newestCommand(of: $0.id) >= Command.Kind.beginHistory.rawValue
+        }
         let current = peers.filter { isReachable($0.id) && raft.hasReplicated(management.mark.index, to: $0.id) }
         let situation = HashComparison.Situation(
             lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, voters: raft.confState.voters,
@@ -59,13 +61,16 @@ extension Replica {
 
     func compare(_ report: HashReport, of member: NodeID, now: UInt64) {
         // No alarm can be proposed during a leadership transfer. The next leader compares again.
-        guard raft.role == .leader, raft.transferTarget == nil, !isDamaged, raft.confState.contains(member) else { return }
+        guard raft.role == .leader, raft.transferTarget == nil, !isDamaged, raft.confState.contains(member) else {
+            return
+        }
         statistics.hashComparisons &+= 1
         switch hashComparison.add(report, of: member, now: now) {
         case .open: break
         case .outvoted(let members):
             for member in members where !machine.hasCorruptAlarm {
-                effects.warnings.append("member \(String(member, radix: 16)) has other data than the cluster after the same log entry")
+                effects.warnings.append(
+                    "member \(String(member, radix: 16)) has other data than the cluster after the same log entry")
                 if member == raft.id { found(.diverged, now: now) } else { send(.diverged, to: member) }
             }
         case .unclear:

@@ -38,7 +38,8 @@ extension Replica {
         for (position, entry) in entries.enumerated() {
             let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
             guard EntryTag(command: entry) == tag else {
-                effects.warnings.append("member \(String(request.from, radix: 16)) forwarded a command with a wrong tag")
+                effects.warnings.append(
+                    "member \(String(request.from, radix: 16)) forwarded a command with a wrong tag")
                 return respond(to: request, count: count, .rejected(.requestTooLarge))
             }
         }

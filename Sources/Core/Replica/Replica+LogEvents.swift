@@ -16,7 +16,8 @@ extension Replica {
             .usersImported, .importEnded:
             break
         case .revisionRaised:
-            effects.logEvents.append(.note(.info, "the restored cluster continues at revision \(machine.store.currentRevision)"))
+            effects.logEvents.append(
+                .note(.info, "the restored cluster continues at revision \(machine.store.currentRevision)"))
         case .pluginsProposed(let activation):
             effects.logEvents.append(.pluginsProposed(set: activation.set, by: requester(of: entry, waiter)))
         case .pluginsDecided(let activation):

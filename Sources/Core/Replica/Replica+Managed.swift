@@ -67,7 +67,8 @@ extension Replica {
             let member = Member(id: request.id, name: "", peerURLs: request.peerURLs, clientURLs: [], isLearner: true)
             return propose(.add(member), "adding \(request.peerURLs.joined(separator: ",")) as a learner")
         case .promote(let id): return propose(.promote(id), "promoting \(view.describe(id)), which has caught up")
-        case .remove(let id, .lostData): return propose(.remove(id), "replacing \(view.describe(id)), which lost its data")
+        case .remove(let id, .lostData):
+            return propose(.remove(id), "replacing \(view.describe(id)), which lost its data")
         case .remove(let id, .stalled):
             return propose(.remove(id), "removing \(view.describe(id)), a learner that is silent while others wait")
         case .remove(let id, .unwanted(let size)):

@@ -91,10 +91,15 @@ extension Replica {
     /// Handles a message that Raft has rejected.
     func stepFailed(_ error: StepError, from peer: NodeID) {
         switch error {
-        case .secondLeader(let term, let known, let claims): effects.fatal = view.secondLeader(known, claims, term: term)
+        case .secondLeader(let term, let known, let claims):
+            effects.fatal = view.secondLeader(known, claims, term: term)
         case .commitBeyondLog(let commit, _):
             let reason = view.outdatedDirectory(reportedBy: peer, knownIndex: commit)
-            if management.wanted == nil { effects.fatal = reason } else { effects.handshakes += participation.leave(reason) }
+            if management.wanted == nil {
+                effects.fatal = reason
+            } else {
+                effects.handshakes += participation.leave(reason)
+            }
         case .conflictBelowCommit(let index, let commit):
             // The Hello messages show the conflict as soon as the leader has committed anything.
             announceHistory()
@@ -124,7 +129,9 @@ extension Replica {
         var standing = Standing()
         standing.isUnused = machine.isUnused
         // A sole voter is as good as elected. And a follower may not reach all voters of its leader's quorum.
-        if raft.leader != nil || isSoleVoter { standing.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1) }
+        if raft.leader != nil || isSoleVoter {
+            standing.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1)
+        }
         return standing
     }
 
@@ -137,7 +144,8 @@ extension Replica {
         if couldServe, !participation.mayServe {
             rejectRequests(.stopped)
         } else if !couldServe, participation.mayServe {
-            effects.logEvents.append(.note(.info, "this member serves clients again: the other history is gone, or has conceded"))
+            effects.logEvents.append(
+                .note(.info, "this member serves clients again: the other history is gone, or has conceded"))
             // No client could renew a lease meanwhile.
             if hasAppliedInTerm { takeOverLeases(now) }
         }
@@ -167,7 +175,9 @@ extension Replica {
             let time = configuration.wallClockOffsetMicroseconds &+ now / 1_000
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
-        for member in participation.membersWithOtherWrites(than: history) { raiseAlarm(.otherHistory, for: member, now: now) }
+        for member in participation.membersWithOtherWrites(than: history) {
+            raiseAlarm(.otherHistory, for: member, now: now)
+        }
     }
 
     func raiseAlarm(_ type: AlarmType, for member: NodeID, now: UInt64) {
@@ -198,5 +208,7 @@ extension Replica {
 
     private var allKnowHistories: Bool { isKnownToAll(Command.Kind.beginHistory.rawValue) }
 
-    func newestCommand(of id: NodeID) -> UInt8 { id == raft.id ? Command.Kind.newest : participation.newestCommand(of: id) }
+    func newestCommand(of id: NodeID) -> UInt8 {
+        id == raft.id ? Command.Kind.newest : participation.newestCommand(of: id)
+    }
 }

@@ -30,7 +30,8 @@ extension Replica {
         followMembershipWhileHalted()
         seekRepair(now)
         if installing == nil, let duration = health.takeOverdueReport(now: now) {
-            effects.logEvents.append(.repairWaits(since: duration, leader: raft.leader.map(name), isLeader: role == .leader))
+            effects.logEvents.append(
+                .repairWaits(since: duration, leader: raft.leader.map(name), isLeader: role == .leader))
         }
     }
 
@@ -117,9 +118,13 @@ extension Replica {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
         }
-        guard installing == nil, let leader = raft.leader, supportsRepairs(leader), health.takeRequest(now: now) else { return }
+        guard installing == nil, let leader = raft.leader, supportsRepairs(leader), health.takeRequest(now: now) else {
+            return
+        }
         // The file of an earlier repair may go only if an intact copy is about to arrive.
-        if participation.info(of: leader)?.isDamaged != true, !machine.hasCorruptAlarm { effects.makeRoomForRepair = true }
+        if participation.info(of: leader)?.isDamaged != true, !machine.hasCorruptAlarm {
+            effects.makeRoomForRepair = true
+        }
         send(.repairRequest(index: raft.appliedIndex), to: leader)
     }
 

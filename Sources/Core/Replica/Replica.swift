@@ -234,7 +234,8 @@ package final class Replica {
             // installation of a file that does not exist.
             if case .snapshot = message.body {
                 statistics.rejectedMessages &+= 1
-                effects.warnings.append("member \(String(message.from, radix: 16)) sent a snapshot message without its data")
+                effects.warnings.append(
+                    "member \(String(message.from, radix: 16)) sent a snapshot message without its data")
                 return
             }
             if case .append = message.body, isHaltedLogFull { return }

@@ -98,7 +98,9 @@ extension Simulation {
             let peerInfo = process.replica.peerInfo
             post(.receivedHello(PeerHello(peer: member.id, peerInfo: peerInfo, handshake: nil)), to: sender)
         case .disconnect(let id):
-            guard let peer = self.member(id), process.admitted.remove(PeerRun(id: id, run: peer.run)) != nil else { return }
+            guard let peer = self.member(id), process.admitted.remove(PeerRun(id: id, run: peer.run)) != nil else {
+                return
+            }
             schedule(.sendHello(from: id, run: peer.run, to: member.id), after: hostRandom.within(knobs.delay))
         case .leave(let reason):
             trace.write(now, "m\(member.id) leaves: \(reason)")

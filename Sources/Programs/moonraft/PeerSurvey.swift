@@ -49,7 +49,9 @@ final class PeerSurvey {
                 hello.isOfOtherCluster = response.clusterID != node.clusterID
                 // The address of a spare may belong to an unrelated cluster.
                 let listsThisMember = response.members.contains { $0.peerURLs.contains(where: own.contains) }
-                if !hello.isOfOtherCluster || listsThisMember || listed.contains(response.url) { node.receivedHello(hello) }
+                if !hello.isOfOtherCluster || listsThisMember || listed.contains(response.url) {
+                    node.receivedHello(hello)
+                }
             }
         }
     }

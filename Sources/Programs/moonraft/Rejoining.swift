@@ -36,7 +36,9 @@ enum Rejoining {
         try restart(rejoin, loaded, logger)
     }
 
-    static func restart(_ rejoin: NodeStartError.Rejoin, _ loaded: LoadedConfiguration, _ logger: Logger) throws -> Never {
+    static func restart(_ rejoin: NodeStartError.Rejoin, _ loaded: LoadedConfiguration, _ logger: Logger) throws
+        -> Never
+    {
         try ForceRequest(loaded, logger).useUp()
         switch rejoin {
         case .removed(let cluster, let history):

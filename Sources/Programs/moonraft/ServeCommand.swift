@@ -71,7 +71,9 @@ struct ServeCommand: ParsableCommand {
         var watch = ConfigurationWatch(loaded, flags: flags, logger: logger)
         var formed: FormedPlace?
         if unusableCluster != nil || WaitingMember.isNeeded(settings) {
-            formed = try WaitingMember(unusableCluster: unusableCluster, logger: logger).run(&watch, signals) { manager.report(.ready) }
+            formed = try WaitingMember(unusableCluster: unusableCluster, logger: logger).run(&watch, signals) {
+                manager.report(.ready)
+            }
             guard formed != nil else { return logger.info("stopped") }
         }
         let running: RunningNode

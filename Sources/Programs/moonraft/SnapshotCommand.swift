@@ -108,7 +108,9 @@ struct SnapshotRestoreCommand: ParsableCommand {
             cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
             """)
-        if outcome.isRaisedLater { print("The first leader raises the revision above all that earlier restores have used") }
+        if outcome.isRaisedLater {
+            print("The first leader raises the revision above all that earlier restores have used")
+        }
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }

@@ -47,7 +47,8 @@ final class APILoop {
                 isAvailable: status.serving.level != .nothing, outages: status.outages.load(ordering: .relaxed))
         }
         if context.loop.index == 0 {
-            eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak node = context.node] _ in
+            eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) {
+                [weak node = context.node] _ in
                 node?.watchTurns()
             }
         }

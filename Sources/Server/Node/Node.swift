@@ -136,7 +136,8 @@ package final class Node: Sendable {
             // A start from a saved index has read neither the records nor their pages.
             if usesSavedIndex { scrubber.hurry() }
             hashes = HashThread(
-                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox, scrubber: scrubber)
+                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox, scrubber: scrubber
+            )
             log = LogStatistics(
                 writeDurations: writer.writeDurations, syncDurations: writer.syncDurations,
                 commitDurations: backend.commitDurations)
@@ -293,7 +294,9 @@ package final class Node: Sendable {
 
     /// Notices a turn that does not end, for example because it waits for a disk that hangs. The replica cannot report
     /// that itself. Call this once a second, on a thread that does not use the disk.
-    package func watchTurns() { status.countSecondWithoutTurn(limit: options.replica.requestTimeoutMilliseconds / 1000) }
+    package func watchTurns() {
+        status.countSecondWithoutTurn(limit: options.replica.requestTimeoutMilliseconds / 1000)
+    }
 
     /// Verifies the whole database at once, because a copy of it was found damaged.
     package func scrubNow() { scrubber.hurry() }

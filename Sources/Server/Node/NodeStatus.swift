@@ -113,7 +113,8 @@ import Synchronization
         let statistics = replica.statistics
         term.store(replica.term, ordering: .relaxed)
         leader.store(replica.leader ?? 0, ordering: .relaxed)
-        isPublished.store(replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
+        isPublished.store(
+            replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
         isLearner.store(replica.isLearner, ordering: .relaxed)
         commitIndex.store(replica.commitIndex, ordering: .relaxed)
         appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)

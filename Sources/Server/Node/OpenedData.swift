@@ -65,7 +65,8 @@ struct OpenedData {
                 description: """
                     the member has been permanently removed from the cluster, and cannot return with the id \
                     \(String(recovered.wal.metadata.memberID, radix: 16)); remove "\(options.dataDirectory)" and add the member again
-                    """, rejoin: .removed(clusterID, history: recovered.replica.isDamaged ? nil : machine.historySummary))
+                    """,
+                rejoin: .removed(clusterID, history: recovered.replica.isDamaged ? nil : machine.historySummary))
         }
     }
 
@@ -116,7 +117,9 @@ struct OpenedData {
         recovery.wal = options.wal
         recovery.replica = options.replica
         recovery.replica.wallClockOffsetMicroseconds = wallClockNanoseconds() / 1_000 &- recovery.now / 1_000
-        recovery.listedMembers = options.initialMembers.map { WantedMembers.Entry(name: $0.name, peerURLs: $0.peerURLs) }
+        recovery.listedMembers = options.initialMembers.map {
+            WantedMembers.Entry(name: $0.name, peerURLs: $0.peerURLs)
+        }
         if let wanted = options.replica.wantedMembers { recovery.listedMembers += wanted.entries + wanted.spares }
         return recovery
     }

@@ -42,7 +42,8 @@ package struct RemovedMember {
     package func setAside() throws -> (path: String?, earlier: String?) {
         let path = directory.root + "/" + Self.asideName
         let isSameCluster = Self.clusterID(in: path) == clusterID()
-        let decision = SetAside(present: Self.history(in: directory.member), earlier: isSameCluster ? Self.history(in: path) : nil)
+        let decision = SetAside(
+            present: Self.history(in: directory.member), earlier: isSameCluster ? Self.history(in: path) : nil)
         let forced = DataDirectory.forcedMarker(in: directory.root)
         let wasForced = FileManager.default.fileExists(atPath: forced)
         // What is to be deleted gets this name first, so a crash cannot leave a part of it under a name that counts.

@@ -95,14 +95,17 @@ package final class JoinRequester {
             welcome(at: url, as: identity).map { welcome -> SurveyResponse? in
                 if welcome.sender.asksToJoin { return nil }
                 return SurveyResponse(
-                    url: url, clusterID: welcome.sender.clusterID, members: welcome.members, hello: welcome.forReplica())
+                    url: url, clusterID: welcome.sender.clusterID, members: welcome.members, hello: welcome.forReplica()
+                )
             }.recover { _ in nil }
         }
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { $0.compactMap(\.self) }
     }
 
     private func welcome(at url: String, as identity: PeerIdentity) -> EventLoopFuture<Hello> {
-        lookup(resolvePeer(url, with: resolver, loop: loop), as: identity, configuration, timeout: configuration.connectTimeout)
+        lookup(
+            resolvePeer(url, with: resolver, loop: loop), as: identity, configuration,
+            timeout: configuration.connectTimeout)
     }
 }
 

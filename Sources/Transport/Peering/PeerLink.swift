@@ -251,7 +251,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
                 stop("this member was removed")
                 return context.wasRemoved(printable(rejection.message))
             }
-            hello.rejection = rejection.code == .removed ? .removed : rejection.code == .otherDirectory ? .otherDirectory : nil
+            hello.rejection =
+                rejection.code == .removed ? .removed : rejection.code == .otherDirectory ? .otherDirectory : nil
             if peer.memberID == id || rejection.code == .removed { context.inbox.introduced(hello) }
         }
         let text = "refused by \(response.sender.description): \(printable(rejection.message))"

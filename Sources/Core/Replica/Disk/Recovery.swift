@@ -109,7 +109,8 @@ package struct Recovered {
                 discardsDamage: Self.hasOtherVoters(machine, incarnations)
             ) { step in kept.take(step, applied: applied) }
             wal = opened.wal
-            try Self.checkOwner(wal.metadata.memberID, machine.members.isEmpty ? membership?.members ?? [] : machine.members, options)
+            try Self.checkOwner(
+                wal.metadata.memberID, machine.members.isEmpty ? membership?.members ?? [] : machine.members, options)
             tornTail = opened.tornTail
             logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
@@ -141,7 +142,8 @@ package struct Recovered {
 
     private static func checkOwner(_ id: NodeID, _ members: [Member], _ options: RecoveryOptions) throws {
         guard let stored = members.first(where: { $0.id == id }),
-            DirectoryOwner.isCopy(stored, isAlone: members.count == 1, runningAs: options.member, listed: options.listedMembers)
+            DirectoryOwner.isCopy(
+                stored, isAlone: members.count == 1, runningAs: options.member, listed: options.listedMembers)
         else { return }
         throw RecoveryError(
             description: """
@@ -278,7 +280,8 @@ package struct Recovered {
         if !options.replica.clusterVersion.isEmpty {
             // The tag makes the entry differ from that of any other leader of the same term (`TermStarts`).
             let tag = EntryTag(run: options.run, number: 0)
-            configuration.firstEntry = Command.tagged(Command.clusterVersion(options.replica.clusterVersion), tag: tag.bytes)
+            configuration.firstEntry = Command.tagged(
+                Command.clusterVersion(options.replica.clusterVersion), tag: tag.bytes)
         }
         let state = wal.hardState
         var raft = try RaftCore(

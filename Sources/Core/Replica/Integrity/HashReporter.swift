@@ -44,7 +44,8 @@ struct HashReporter {
         if request.depth == .state { return .report(report) }
         return .compute(
             HistoryHashJob(
-                revision: revision, compactRevision: compactRevision, verifiesFile: request.depth == .file, report: report,
+                revision: revision, compactRevision: compactRevision, verifiesFile: request.depth == .file,
+                report: report,
                 database: database))
     }
 

@@ -92,7 +92,8 @@ package struct Effects: Sendable {
             !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !responses.isEmpty
                 || softState != nil || peers != nil || commit != nil || release != nil
                 || !snapshots.isEmpty || snapshotPace != nil || unusedSnapshot != nil || install != nil
-                || restoredRevision != nil || makeRoomForRepair || isAdviceChanged || followerLag != nil || !warnings.isEmpty
+                || restoredRevision != nil || makeRoomForRepair || isAdviceChanged || followerLag != nil
+                || !warnings.isEmpty
                 || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
                 || interruptDefragmentation || hashHistory != nil
         }

@@ -86,10 +86,12 @@ extension MemberView {
         let voters = confState.voters.count
         var text = "this member has no quorum: start or connect \(missing.map(describe).joined(separator: ", "))"
         guard let wanted else {
-            return text + ". If they are lost for good, start one survivor with --force-new-cluster; see \(Self.mistakesPage)"
+            return text
+                + ". If they are lost for good, start one survivor with --force-new-cluster; see \(Self.mistakesPage)"
         }
         if wanted.size < voters {
-            text += ". The cluster still has \(voters) voters and needs a quorum to shrink, so set cluster.size back to \(voters) first"
+            text +=
+                ". The cluster still has \(voters) voters and needs a quorum to shrink, so set cluster.size back to \(voters) first"
         }
         return text
             + ". If they are lost for good, set cluster.force-new-cluster-on to the name of a survivor and restart it; see "

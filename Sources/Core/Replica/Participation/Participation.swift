@@ -125,20 +125,25 @@ struct Participation {
             if check.hello.handshake == nil { decision.effects.append(.disconnect(rival.id)) }
         }
         if check.acceptsRemoval(by: rival) {
-            decision.effects += leave("the member has been permanently removed from the cluster; reported by \(rival.name)")
+            decision.effects += leave(
+                "the member has been permanently removed from the cluster; reported by \(rival.name)")
         }
     }
 
     /// Why this member and the peer must not communicate; nil when there is no reason.
-    private mutating func reject(_ check: PeerCheck, _ rival: Rival?, _ decision: inout Decision) -> HandshakeRejection? {
+    private mutating func reject(_ check: PeerCheck, _ rival: Rival?, _ decision: inout Decision) -> HandshakeRejection?
+    {
         let (view, peer) = (check.view, check.hello.peer)
         // The list of a cluster's first member names only itself, so it has elected itself without a wait.
         let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.standing.isUnused)
         if isNew, check.knowsOtherDirectory { decision.effects += leave(view.lostDirectory(reportedBy: peer)) }
         if let mismatch = check.directoryMismatch ?? check.oldRelease { return mismatch }
         if let rival {
-            let text = "\(view.describe(view.id)) and \(view.describe(peer)) have different histories, and ignore each other"
-            return HandshakeRejection(reason: .otherHistory, message: rival.conflict == .entries ? text + ": their committed entries differ" : text)
+            let text =
+                "\(view.describe(view.id)) and \(view.describe(peer)) have different histories, and ignore each other"
+            return HandshakeRejection(
+                reason: .otherHistory,
+                message: rival.conflict == .entries ? text + ": their committed entries differ" : text)
         }
         guard let applied = check.entryBeyondSoleVoter else { return nil }
         let reason = view.outgrownDirectory(reportedBy: peer, appliedIndex: applied)
@@ -203,7 +208,8 @@ struct Participation {
         for members: [Member], own: NodeID, hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: UInt64
     ) {
         let awaited = members.filter { $0.id != own && !$0.isLearner }.map(\.id)
-        wait = awaited.isEmpty ? nil : BootstrapWait(for: awaited, hasMetCluster: hasMetCluster, configuration, now: now)
+        wait =
+            awaited.isEmpty ? nil : BootstrapWait(for: awaited, hasMetCluster: hasMetCluster, configuration, now: now)
         peerInfo.isWaiting = wait != nil
     }
 
@@ -222,7 +228,8 @@ struct Participation {
                 """)
         case .giveUp(let limit):
             decision.warnings.append(
-                "this member continues without \(names), which did not respond for \(limit / 1_000_000) ms (cluster.founding-wait)")
+                "this member continues without \(names), which did not respond for \(limit / 1_000_000) ms (cluster.founding-wait)"
+            )
             endWait(view, &decision)
         }
         return decision

@@ -15,7 +15,9 @@ struct PeerCheck {
     /// How the peer's history differs from this member's. Nil if it does not, if one of the two has none yet, or if the
     /// peer belongs to an unrelated cluster.
     var conflict: Rival.Conflict? {
-        guard let history = view.history, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else { return nil }
+        guard let history = view.history, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else {
+            return nil
+        }
         let isRelated = theirs.history?.identity.isRelated(to: history.identity) == true
         if hello.isOfOtherCluster {
             if isRelated { return .fork }
@@ -32,7 +34,8 @@ struct PeerCheck {
 
     /// Whether the peer knows that this member's id has taken part with another data directory.
     var knowsOtherDirectory: Bool {
-        theirs.incarnations[view.id].map { $0 != own.incarnation } ?? (hello.rejection == .otherDirectory && view.holdsNothing)
+        theirs.incarnations[view.id].map { $0 != own.incarnation }
+            ?? (hello.rejection == .otherDirectory && view.holdsNothing)
     }
 
     /// The entry that the peer has applied, if this sole voter lacks it. Nothing is committed without a sole voter, so its
@@ -84,7 +87,9 @@ struct PeerCheck {
         guard theirs.newestCommand < view.newestCommandInUse else { return nil }
         return HandshakeRejection(
             reason: .oldRelease,
-            message: "the log of the cluster has commands that the release of \(view.describe(peer)) does not know; upgrade it")
+            message:
+                "the log of the cluster has commands that the release of \(view.describe(peer)) does not know; upgrade it"
+        )
     }
 
     func rival(_ conflict: Rival.Conflict, now: UInt64) -> Rival {

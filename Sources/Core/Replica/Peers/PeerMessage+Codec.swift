@@ -149,7 +149,9 @@ extension PeerMessage {
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
-            case .hashRequest, .hashReport, .diverged, .repairRequest, .oldCompactionHash, .oldHashRequest, .oldHash, .oldHistoryHash: .integrity
+            case .hashRequest, .hashReport, .diverged, .repairRequest, .oldCompactionHash, .oldHashRequest, .oldHash,
+                .oldHistoryHash:
+                .integrity
             }
         }
     }

@@ -31,7 +31,8 @@ struct Installation {
     /// Raft has handed out the batch that carries the marker.
     mutating func markerHandedOut(_ marker: SnapshotMetadata, sequence: UInt64) {
         precondition(
-            stage == .accepted && marker == metadata, "a marker for \(marker.index); the snapshot at \(metadata.index) is \(stage)")
+            stage == .accepted && marker == metadata,
+            "a marker for \(marker.index); the snapshot at \(metadata.index) is \(stage)")
         stage = .marking(sequence)
     }
 

@@ -55,7 +55,9 @@ struct OutgoingSnapshots {
     /// - Parameter exempt: the members to which no limit applies; nil if no transfer runs.
     mutating func updatePace(exempt: (awaited: [NodeID], pressed: [NodeID])?) -> SnapshotPace? {
         let next =
-            exempt.map { SnapshotPace(bytesPerSecond: throttle.bytesPerSecond, awaited: $0.awaited, pressed: $0.pressed) }
+            exempt.map {
+                SnapshotPace(bytesPerSecond: throttle.bytesPerSecond, awaited: $0.awaited, pressed: $0.pressed)
+            }
             ?? SnapshotPace()
         guard next != pace else { return nil }
         pace = next

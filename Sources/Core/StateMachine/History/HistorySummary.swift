@@ -18,7 +18,9 @@ package struct HistorySummary: Equatable, Sendable {
         if termStarts.differs(from: other.termStarts) { return true }
         let theirs = other.knownEntries
         return knownEntries.contains { own in
-            theirs.contains { (own.index <= $0.index && own.term > $0.term) || (own.index >= $0.index && own.term < $0.term) }
+            theirs.contains {
+                (own.index <= $0.index && own.term > $0.term) || (own.index >= $0.index && own.term < $0.term)
+            }
         }
     }
 
@@ -32,7 +34,9 @@ package struct HistorySummary: Equatable, Sendable {
     /// Whether this copy has every entry that the other one has applied. Both must have the same cluster id.
     package func contains(_ other: HistorySummary) -> Bool {
         let isForcedFromOther = identity.cause == .force && identity.ancestors.first == other.identity.id
-        guard identity.isSame(as: other.identity) || isForcedFromOther, !hasOtherEntries(than: other) else { return false }
+        guard identity.isSame(as: other.identity) || isForcedFromOther, !hasOtherEntries(than: other) else {
+            return false
+        }
         return other.appliedIndex <= (identity.isSame(as: other.identity) ? appliedIndex : identity.forkIndex)
     }
 

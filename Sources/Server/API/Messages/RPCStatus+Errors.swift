@@ -149,9 +149,15 @@ extension RPCStatus {
         case .importing: self.init(ApplyError.importing)
         case .awaitingRevision: self.init(.unavailable, "moonraft: the restored cluster waits for its first leader")
         case .repairing: self = .repairing
-        case .stalled: self.init(.unavailable, "moonraft: this member has stopped applying, probably because its disk hangs; use another one")
-        case .otherHistory: self.init(.unavailable, "moonraft: this member belongs to another history than its cluster; use another one")
-        case .evicted: self.init(.unavailable, "moonraft: this member no longer belongs to its cluster; use another one")
+        case .stalled:
+            self.init(
+                .unavailable,
+                "moonraft: this member has stopped applying, probably because its disk hangs; use another one")
+        case .otherHistory:
+            self.init(
+                .unavailable, "moonraft: this member belongs to another history than its cluster; use another one")
+        case .evicted:
+            self.init(.unavailable, "moonraft: this member no longer belongs to its cluster; use another one")
         }
     }
 }

@@ -66,7 +66,9 @@ final class RequestPath {
         let serving = context.status.serving
         if serving.level == .nothing { context.loop.checkAvailabilitySoon() }
         if serving.level != .nothing, context.isLearner, method?.isServedByLearner != true { return .notForLearner }
-        if let status = RPCStatus(serving), serving.level == .nothing || method?.isAdministration != true { return status }
+        if let status = RPCStatus(serving), serving.level == .nothing || method?.isAdministration != true {
+            return status
+        }
         // The leader watch holds streams for a moment before it rejects them.
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }

@@ -86,7 +86,9 @@ final class MaintenanceService {
     ) -> UnsafeRawBufferPointer? {
         switch bucket {
         case .meta:
-            let passing = [StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock, StateKey.termStarts, StateKey.origin]
+            let passing = [
+                StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock, StateKey.termStarts, StateKey.origin,
+            ]
             return passing.contains { key.elementsEqual($0.utf8) } ? nil : value
         case .lease: return StoredState.leaseWithoutTimeLeft(value)
         default: return value
