@@ -180,6 +180,33 @@ tests:
               runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
               summary: "More than half of a:2379's database file is free space."
 
+  - name: Members serve nobody
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_serving{job="moonraft",instance="a:2379",state="other_history"}', values: '1x30'}
+      - {series: 'moonraft_serving{job="moonraft",instance="a:2379",state="stalled"}', values: '0x30'}
+      - {series: 'moonraft_serving{job="moonraft",instance="b:2379",state="other_history"}', values: '0x30'}
+      - {series: 'moonraft_serving{job="moonraft",instance="b:2379",state="stalled"}', values: '0x9 1x20'}
+      - {series: 'moonraft_serving{job="moonraft",instance="c:2379",state="serving"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: MoonraftOtherHistory
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", state: "other_history"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-member-has-another-history
+              summary: "a:2379 has another history than its cluster, and serves nobody."
+      - eval_time: 10m
+        alertname: MoonraftStalled
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: MoonraftStalled
+        exp_alerts:
+          - exp_labels: {instance: "b:2379", job: "moonraft", severity: "critical", state: "stalled"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-member-has-stalled
+              summary: "b:2379 has stopped applying, probably because its disk hangs."
+
   - name: The process has trouble
     interval: 1m
     input_series:

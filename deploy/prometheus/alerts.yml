@@ -167,6 +167,21 @@ groups:
           summary: "The alarm CORRUPT stands: members hold different data."
           runbook_url: docs/operating/runbook.md#a-member-differs
 
+      - alert: MoonraftOtherHistory
+        expr: moonraft_serving{state="other_history"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has another history than its cluster, and serves nobody."
+          runbook_url: docs/operating/runbook.md#a-member-has-another-history
+
+      - alert: MoonraftStalled
+        expr: moonraft_serving{state="stalled"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped applying, probably because its disk hangs."
+          runbook_url: docs/operating/runbook.md#a-member-has-stalled
+
       - alert: MoonraftDatabaseDamaged
         expr: moonraft_database_damaged == 1
         for: 5m

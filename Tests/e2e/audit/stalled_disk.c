@@ -2,6 +2,8 @@
  *
  * It concerns the files below a directory `sinks`. While the working directory has a file `stall-CALL`, that call does not
  * return, and it creates the file `stalled`. While it has a file `full`, writes fail with ENOSPC.
+ *
+ * While it has a file `stall-member`, writes and syncs of the log and the database hang instead.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -14,10 +16,12 @@
 
 static int is_sink(const char *path) { return strstr(path, "/sinks/") != NULL && strstr(path, "/sinks/.") == NULL; }
 
-static int is_sink_descriptor(int descriptor) {
+static int is_member(const char *path) { return strstr(path, "/member/") != NULL; }
+
+static int has_path(int descriptor, int (*matches)(const char *)) {
     char link[64], path[4096] = {0};
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
-    return readlink(link, path, sizeof path - 1) > 0 && is_sink(path);
+    return readlink(link, path, sizeof path - 1) > 0 && matches(path);
 }
 
 static void hang(const char *marker) {
@@ -27,12 +31,18 @@ static void hang(const char *marker) {
 }
 
 int fdatasync(int descriptor) {
-    if (is_sink_descriptor(descriptor)) hang("stall-sync");
+    if (has_path(descriptor, is_sink)) hang("stall-sync");
+    if (has_path(descriptor, is_member)) hang("stall-member");
     return (int)syscall(SYS_fdatasync, descriptor);
 }
 
+ssize_t pwrite(int descriptor, const void *bytes, size_t count, off_t offset) {
+    if (has_path(descriptor, is_member)) hang("stall-member");
+    return syscall(SYS_pwrite64, descriptor, bytes, count, offset);
+}
+
 ssize_t write(int descriptor, const void *bytes, size_t count) {
-    if (is_sink_descriptor(descriptor)) {
+    if (has_path(descriptor, is_sink)) {
         hang("stall-write");
         if (access("full", F_OK) == 0) {
             errno = ENOSPC;

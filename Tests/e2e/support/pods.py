@@ -84,11 +84,13 @@ class Pod(Server):
 class Pods(list):
     """Five pods, none of which runs yet."""
 
+    member = Pod
+
     def __init__(self, directory):
         self.directory, self.file = directory, directory / "cluster.toml"
         self.authority = Authority(directory / "authority")
         self.ports = {name: free_port() for name in ("peer_port", "client_port", "metrics_port")}
-        super().__init__(Pod(self, index) for index in range(1, 6))
+        super().__init__(self.member(self, index) for index in range(1, 6))
 
     def configure(self, size, cluster="", file=None):
         """Replaces the file in one step."""

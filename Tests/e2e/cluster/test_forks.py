@@ -1,0 +1,155 @@
+"""A restore and a forced new cluster each begin a new history. Only one history serves, and none reuses a revision.
+
+Method: restore and force members with peer TLS, then follow docs/operating/after-a-mistake.md as printed.
+"""
+
+import re
+
+import pytest
+
+from accounts import password
+from harness import ROOT, SERVER_BINARY, failure, moonctl_binary, run
+from mistakes import PAGE, Operator, Site, alarms, commands, corrupt, read, says, until, write
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+BOTH = pytest.mark.parametrize("is_managed", [True, False], ids=["managed", "by hand"])
+
+
+def test_the_page_has_the_sections_that_messages_name_and_tests_run_all_its_commands():
+    headings = re.findall(r"^#+ (.*)$", PAGE.read_text(), re.MULTILINE)
+    assert {"Two histories", "A volume was cloned", "The members differ"} <= set(headings)
+    tests = "".join(path.read_text() for path in (ROOT / "Tests/e2e").glob("*/*.py"))
+    assert [heading for heading in headings if commands(heading) and 'commands("%s")' % heading not in tests] == []
+
+
+def test_a_member_that_is_restored_beside_its_cluster_admits_nobody(tmp_path):
+    site = Site(tmp_path)
+    restored, emptied, via = site[:3]
+    site.form(5)
+    written = write(restored, b"key/old/")
+    backup = site.back_up("backup.db")
+    written.update(write(restored, b"key/new/"))
+    restored.lose_volume()
+    run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", restored.name])
+    restored.spawn().serves_nobody("other_history", "another cluster counts this member as its own", '"Two histories"')
+
+    emptied.lose_volume()
+    until(emptied.spawn().is_ready)
+    written.update(write(emptied, b"key/later/"))
+    assert read(emptied, b"key/") == read(via, b"key/") == written
+    restored.serves_nobody("other_history", "a backup was restored")
+    assert alarms(via) == set()
+
+    Operator(tmp_path, site).replace_data(restored, via)
+    site.settle(5)
+    assert read(restored, b"key/") == written
+
+
+def add_policy(site):
+    """Users, and a shared plugin that rejects some keys."""
+    site.add_users()
+    bindings = site.directory / "bindings.toml"
+    bindings.write_text('[[plugin]]\nname = "key-validation"\nconfig.rules = [{ prefix = "json/", json = true }]\n')
+    moonctl = [moonctl_binary(), *site[0].ctl_flags, "--user", "root:" + password("root"), "--command-timeout", "30s", "plugin"]
+    run([*moonctl, "push", ROOT / "plugins/key-validation", "--bindings", bindings], timeout=60)
+    run([*moonctl, "activate"], timeout=60)
+
+
+@pytest.mark.parametrize("is_managed", [True, pytest.param(False, marks=pytest.mark.long)], ids=["managed", "by hand"])
+def test_a_member_that_was_forced_inside_a_partition_concedes_and_no_write_of_either_side_is_lost(tmp_path, is_managed):
+    site = Site(tmp_path, is_managed)
+    ids = site.form(3)
+    add_policy(site)
+    forced, via, third = site[:3]
+    common = write(forced, b"key/before/")
+    forced.stop()
+    forced.cut_off()
+    usual = forced.flags
+    forced.flags = usual + (["--cluster.force-new-cluster-on", "m1"] if is_managed else ["--force-new-cluster"])
+    alone = write(forced.spawn(), b"key/alone/")
+    majority = write(via, b"key/majority/")
+
+    with forced.client() as client, client.watch() as watch:
+        watch.open(b"key/")
+        forced.reconnect()
+        assert watch.ended(60)[0] == "UNAVAILABLE"
+    forced.serves_nobody("other_history", "a new cluster was forced", '"Two histories"')
+    until(lambda: alarms(via) == corrupt(ids["m1"]))
+    majority.update(write(third, b"key/despite-the-alarm/"))
+    for member in (via, third):
+        assert member.is_ready() and read(member, b"key/") == common | majority
+        assert not list(member.data.glob("member.removed*"))
+
+    operator = Operator(tmp_path, site)
+    forced.flags = usual
+    kept = operator.replace_data(forced, via)
+    new = site.settle(3)
+    assert [name for name in ids if ids[name] != new[name]] == ["m1"]
+    operator.recover_writes(kept, via)
+    operator.disarm(via)
+    assert read(forced, b"key/") == common | majority | alone and alarms(via) == set()
+    with forced.client() as client:
+        assert "key-validation" in failure(client.put, b"json/key", b"{")[1]
+
+
+@pytest.mark.parametrize("size, is_managed", [(1, True), (3, False), pytest.param(3, True, marks=pytest.mark.long)],
+                         ids=["one member", "three by hand", "three managed"])
+def test_a_second_restore_uses_no_revision_of_the_first(tmp_path, size, is_managed):
+    site = Site(tmp_path, is_managed)
+    members, operator = site[:size], Operator(tmp_path, site)
+    site.form(size)
+    old = write(site[0], b"key/old/")
+    older = site.back_up("older.db")
+    new = write(site[0], b"key/new/")
+    newer = site.back_up("newer.db")
+
+    for backup, contents in [(newer, old | new), (older, old)]:
+        write(site[0], b"key/unsaved/", 20)
+        seen = site[0].status().header.revision
+        operator.restore(backup, members)
+        site.settle(size)
+        assert [read(member, b"key/") for member in members] == [contents] * size
+        revision, = {member.status().header.revision for member in members}
+        assert seen < revision < 2 ** 53
+        with members[-1].client() as client, client.watch() as watch:
+            watch.open(b"key/", start_revision=seen + 1)
+            ended = watch.next()
+            assert ended.canceled and ended.compact_revision == revision
+
+
+def test_a_member_that_returns_alone_with_a_smaller_size_names_the_way_out(tmp_path):
+    site = Site(tmp_path)
+    ids = site.form(3)
+    written = write(site[0], b"key/")
+    for member in site[:3]:
+        member.kill()
+    site.configure(1)
+    assert site[0].spawn().waits_because("set cluster.size back to 3 first")
+    assert "cluster.force-new-cluster-on" in site[0].page("/readyz")[1]
+    says(site[0], "set cluster.size back to 3 first")
+
+    site.configure(3)
+    for member in site[1:3]:
+        member.spawn()
+    assert site.settle(3) == ids
+    site.configure(1)
+    assert site.settle(1) == {"m1": ids["m1"]} and read(site[0], b"key/") == written
+
+
+@BOTH
+def test_the_survivor_of_a_lost_quorum_names_the_way_out(tmp_path, is_managed):
+    site = Site(tmp_path, is_managed)
+    ids = site.form(3)
+    survivor, operator = site[2], Operator(tmp_path, site)
+    written = write(survivor, b"key/")
+    for member in site[:2]:
+        member.lose_volume()
+    assert survivor.waits_because("this member has no quorum")
+    advice = survivor.page("/readyz")[1]
+    assert "(m1)" in advice and "(m2)" in advice and ("force-new-cluster-on" if is_managed else "--force-new-cluster") in advice
+    status, = commands("A wrong size, or no quorum")
+    assert "RAFT INDEX" in operator.paste(status, via=survivor)
+
+    operator.continue_with(survivor, site[:2])
+    assert site.settle(3)["m3"] == ids["m3"]
+    assert read(site[0], b"key/") == written and alarms(survivor) == set()

@@ -1,0 +1,78 @@
+"""Calls, streams, timers, probes and gRPC health agree on whether a member serves.
+
+Method: a preloaded library makes the disk of one member hang; a plugin's timer writes in a cluster that waits.
+"""
+
+import pytest
+
+from clusters import http_status
+from harness import Command, Server, eventually, failure, moonctl_binary
+from mistakes import NOT_SERVING, PATIENCE, SERVING, Site, alarms, read, says, until, write
+from swapping import Member
+from test_audit_stall import COMPILER, fault, library  # noqa: F401
+from test_etcd_directories import ETCD
+from test_migrate import migrate
+from wire import M
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+
+
+def lock(members):
+    return Command([moonctl_binary(), "--endpoints", ",".join(member.address for member in members), "lock", "job"])
+
+
+@pytest.mark.skipif(COMPILER is None, reason="no C compiler")
+@pytest.mark.parametrize("role", [1, 0], ids=["follower", "leader"])
+def test_a_member_whose_disk_hangs_sends_its_clients_away_and_returns_with_the_disk(tmp_path, library, role, request):  # noqa: F811
+    site = Site(tmp_path)
+    for member in site:
+        member.env["LD_PRELOAD"] = str(library)
+    ids = site.form(3)
+    healthy = site.roles()
+    hung = healthy.pop(role)
+    holder = lock(healthy)
+    request.addfinalizer(holder.close)
+    holder.lines(1, PATIENCE)
+    waiter = lock([hung, *healthy])
+    request.addfinalizer(waiter.close)
+    until(lambda: len(read(hung, b"job/")) == 2)
+
+    with hung.client() as client, client.watch() as watch:
+        watch.open(b"key/000")
+        with fault(hung, "stall-member"):
+            written = write(healthy[0], b"key/")
+            holder.interrupt()
+            assert watch.ended(PATIENCE)[0] == "UNAVAILABLE"
+            hung.serves_nobody("stalled", "this member has stopped applying")
+            assert waiter.lines(1, PATIENCE)[0].startswith("job/")
+            assert all(member.is_ready() for member in healthy)
+    assert site.settle(3) == ids and hung.state() == "serving"
+    assert read(hung, b"key/") == written and alarms(hung) == set()
+
+
+def test_a_timer_does_not_open_a_cluster_that_waits_for_a_migration(tmp_path):
+    plugin = tmp_path / "plugins/beat"
+    plugin.mkdir(parents=True)
+    (plugin / "plugin.toml").write_text(
+        'name = "beat"\nversion = "1.0.0"\napi = "1"\nwrites = ["/beat"]\n[timers.beat]\nevery = "100ms"\n')
+    (plugin / "init.lua").write_text('return { timers = { beat = function() kv.put("/beat", "1") end } }')
+    (tmp_path / "node.toml").write_text('[cluster]\nawait-migration = true\n[[plugin]]\nname = "beat"\n')
+    new = Server(tmp_path, config=tmp_path / "node.toml").spawn()
+    says(new, "serves no clients until")
+    old = Member(tmp_path / "old", "old", ETCD).start()
+    written = write(old, b"key/")
+
+    with new.client() as client:
+        health = client.send("Health.Watch", M.HealthCheckRequest(), timeout=PATIENCE)
+        assert next(health).status == NOT_SERVING
+        # Ten periods of the timer.
+        with pytest.raises(AssertionError, match="not true within"):
+            eventually(lambda: client.call("Health.Check").status == SERVING, 1)
+        assert failure(client.range, b"/beat") == ("UNAVAILABLE", "moonraft: the cluster waits for a migration from etcd")
+        status, text = http_status(new.url + "/readyz")
+        assert status == 503 and b"waits for a migration" in text
+
+        migrate(new.address, old.address, "--cut-over")
+        assert next(health).status == SERVING and client.call("Health.Check").status == SERVING
+        assert read(new, b"key/") == written
+        until(lambda: client.get(b"/beat"))
