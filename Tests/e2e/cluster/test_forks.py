@@ -45,6 +45,24 @@ def test_a_member_that_is_restored_beside_its_cluster_admits_nobody(tmp_path):
     assert read(restored, b"key/") == written
 
 
+@pytest.mark.long
+def test_by_hand_a_member_that_is_restored_beside_its_cluster_waits_and_is_replaced(tmp_path):
+    site = Site(tmp_path, is_managed=False)
+    restored, via = site[:2]
+    site.form(3)
+    backup = site.back_up("backup.db")
+    written = write(restored, b"key/")
+    restored.lose_volume()
+    restored.flags += ["--initial-cluster-token", "restored"]
+    run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", restored.name, *restored.flags])
+    says(restored.spawn(), "cluster id mismatch")
+    until(lambda: restored.page("/readyz")[0] == 503)
+    written.update(write(via, b"key/later/"))
+
+    Operator(tmp_path, site).replace_data(restored, via)
+    assert read(restored, b"key/") == written
+
+
 def add_policy(site):
     """Users, and a shared plugin that rejects some keys."""
     site.add_users()

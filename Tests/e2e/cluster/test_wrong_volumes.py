@@ -71,6 +71,26 @@ def test_the_operator_can_keep_the_side_that_has_stopped_serving(tmp_path, is_ma
     assert read(others[0], b"key/") == everything and alarms(old_leader) == set()
 
 
+@pytest.mark.long
+def test_by_hand_a_volume_from_before_the_growth_ends_and_is_replaced(tmp_path):
+    site = Site(tmp_path, is_managed=False)
+    first, operator = site[0], Operator(tmp_path, site)
+    site.form(1)
+    written = write(first, b"key/old/")
+    first.stop()
+    alone = copy_volume(first.data, tmp_path / "alone")
+    site.configure(3)
+    operator.continue_with(first, site[1:3])
+    first.kill()
+    written.update(write(site[1], b"key/new/"))
+    copy_volume(alone, first.data)
+    status, output = run_to_end(first, 60)
+    assert status and "older copy from the time when this member was alone" in output
+
+    operator.replace_data(first, site[1])
+    assert read(first, b"key/") == written
+
+
 def test_a_volume_from_before_the_growth_does_not_serve_alone(tmp_path):
     site = Site(tmp_path)
     first = site[0]
@@ -123,6 +143,12 @@ def test_a_managed_member_with_an_outdated_or_damaged_directory_joins_again_and_
     assert [copy.name for copy in copies] == ["member.removed", "member.removed.1", "member.removed.2"]
     assert all(holds(copy, written[b"key/first/000"]) for copy in copies)
     assert alarms(leader) == set()
+
+    with leader.client() as client:
+        client.delete(b"key/3/000")
+    operator = Operator(tmp_path, site)
+    operator.recover_writes(operator.directory_of(copies[0] / "db/data.mdb"), leader)
+    assert read(leader, b"key/") == written
 
 
 def test_by_hand_a_member_that_was_rolled_back_ends_and_is_replaced(tmp_path):

@@ -63,7 +63,7 @@ def test_one_wrong_copy_and_its_copy_do_not_outvote_the_right_one(etcd, tmp_path
     for member in etcd:
         operator.paste(export, member, via=member)
     assert [RIGHT in (operator.directory / (member.name + ".jsonl")).read_bytes() for member in etcd] == [False, False, True]
-    operator.continue_with(third, [first, second], when_alone=lambda: operator.paste(disarm, via=third))
+    operator.continue_with(third, [first, second], when_it_responds=lambda: operator.paste(disarm, via=third))
     written.update(write(first, b"meanwhile/again/"))
     for member in etcd:
         assert read(member, b"key") == {b"key": RIGHT} and read(member, b"meanwhile/") == written

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from bitrot import metric
 from harness import moonctl_binary, run
-from mistakes import Operator, Site, alarms, damage, holds, read, says, until, write
+from mistakes import Operator, Site, alarms, commands, corrupt, damage, holds, read, says, until, write
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 VALUE = b"a-value-that-gets-damaged"
@@ -52,7 +53,7 @@ def test_a_restart_while_a_removed_member_joins_again_keeps_its_old_data(tmp_pat
     run([moonctl_binary(), *leader.ctl_flags, "member", "remove", "%x" % member.status().header.member_id])
     says(member, "set the removed member aside")
     until(lambda: list(member.data.glob("member/wal/*.wal")))
-    member.stop()
+    member.kill()
     assert not holds(member.data / "member", VALUE), "the snapshot has not arrived"
 
     member.spawn()
@@ -82,6 +83,42 @@ def test_two_of_three_voters_elect_a_leader_although_a_learner_was_added_during_
     write(third.spawn(), b"again/")
     says(damaged, "repair finished")
     assert read(damaged, b"last/") == last and read(damaged, b"key") == {b"key": VALUE}
+
+
+@pytest.mark.long
+def test_two_managed_members_that_differ_repair_nothing_until_the_operator_has_chosen(tmp_path):
+    site = Site(tmp_path)
+    for member in site:
+        member.flags += ["--storage.checksums=false", "--corrupt-check-time", "1s"]
+    ids = site.form(2)
+    wrong, right = site[:2]
+    put_value(wrong)
+    damage(wrong.data, VALUE)
+    until(lambda: alarms(right) == corrupt(*ids.values()))
+    assert "alarm activated: CORRUPT" in right.page("/readyz")[1]
+    assert not any("repair started" in member.log_text() for member in site[:2])
+
+    operator = Operator(tmp_path, site)
+    *_, disarm = commands("The members differ")
+    operator.continue_with(right, [wrong], when_it_responds=lambda: operator.paste(disarm, via=right))
+    assert read(wrong, b"key") == {b"key": VALUE} and alarms(right) == set()
+
+
+@pytest.mark.long
+def test_the_values_of_a_member_that_was_outvoted_can_be_read_out_of_its_old_database(tmp_path):
+    site = form(tmp_path, "--storage.checksums=false", "--corrupt-check-time", "1s")
+    leader, outvoted, _ = site.roles()
+    put_value(leader)
+    # Copies of the first member count as independent only after all three have agreed.
+    before = metric(leader, "moonraft_hash_comparisons_total")
+    until(lambda: metric(leader, "moonraft_hash_comparisons_total") >= before + 12)
+    damage(outvoted.data, VALUE)
+    says(outvoted, "repair finished")
+    assert read(outvoted, b"key") == {b"key": VALUE}
+
+    operator = Operator(tmp_path, site)
+    operator.recover_writes(operator.directory_of(outvoted.data / "member/damaged.mdb"), leader)
+    assert read(leader, b"key") == {b"key": b"`" + VALUE[1:]}
 
 
 def can_mount():

@@ -208,7 +208,6 @@ class Operator:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
-            print("$ %s%s" % (script, output.read_text()))
 
     def paste(self, script, member=None, via=None, check=True, **variables):
         """The output of the commands; None if they have failed and `check` is false."""
@@ -242,25 +241,32 @@ class Operator:
             assert process.wait(PATIENCE) == 0, output.read_text()
         return kept
 
-    def continue_with(self, chosen, others, when_alone=lambda: None):
+    def continue_with(self, chosen, others, when_it_responds=lambda: None):
         """Returns the kept `member` directories of the others."""
         move, add, promote = commands("Continue with one member")
         for member in [chosen, *others]:
-            member.kill()
+            member.stop()
         kept = [self.move_data(move, member) for member in others if member.data.exists()]
         if self.is_managed:
-            self.site.form(1 + len(others), 'force-new-cluster-on = "%s"' % chosen.name)
+            self.site.configure(1 + len(others), 'force-new-cluster-on = "%s"' % chosen.name)
+            for member in [chosen, *others]:
+                member.spawn()
+            read(chosen, b"any")
+            when_it_responds()
+            self.site.settle(1 + len(others))
             self.site.configure(1 + len(others))
             return kept
         usual = chosen.flags
-        for chosen.flags in (usual + ["--force-new-cluster"], usual):
+        for flags in (usual + ["--force-new-cluster"], usual):
             chosen.stop()
+            chosen.flags = flags
             read(chosen.spawn(), b"any")
-        when_alone()
+        when_it_responds()
         for member in others:
             initial = re.search(r'INITIAL_CLUSTER="(.*)"', self.paste(add, member, chosen))[1]
             member.flags = member.flags + ["--initial-cluster-state", "existing", "--initial-cluster", initial]
             member.spawn()
+            read(member, b"any", serializable=True)
             until(lambda: self.paste(promote, member, chosen, check=False))
         return kept
 
@@ -272,6 +278,12 @@ class Operator:
             until(lambda: "ready to serve" in output.read_text() or process.poll() is not None)
             self.paste(compare, via=via, COPY_URL=url)
         self.paste(write_back, via=via)
+
+    def directory_of(self, database):
+        """A `member` directory that is made out of a database alone."""
+        restore, = commands("Copies that were set aside")
+        self.paste(restore, FILE=database)
+        return self.directory / "restored/member"
 
     def restore(self, backup, members):
         move, restore = commands("A second restore")

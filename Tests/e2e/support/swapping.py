@@ -18,7 +18,8 @@ class Member(Server):
         return ",".join("%s=%s" % (member.name, member.peer_url) for member in self.cluster)
 
     def command(self):
-        return [str(self.program), *super().command()[1:], "--initial-cluster", self.initial_cluster]
+        listed = [] if "--initial-cluster" in self.flags else ["--initial-cluster", self.initial_cluster]
+        return [str(self.program), *super().command()[1:], *listed]
 
     def status(self):
         with self.client() as client:
