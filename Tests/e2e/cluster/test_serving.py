@@ -6,8 +6,8 @@ Method: a preloaded library makes the disk of one member hang; a plugin's timer 
 import pytest
 
 from clusters import http_status
-from harness import Command, Server, eventually, failure, moonctl_binary
-from mistakes import NOT_SERVING, PATIENCE, SERVING, Site, alarms, read, says, until, write
+from harness import Command, Server, failure, moonctl_binary
+from mistakes import NOT_SERVING, PATIENCE, SERVING, Site, alarms, never, read, says, until, write
 from swapping import Member
 from test_audit_stall import COMPILER, fault, library  # noqa: F401
 from test_etcd_directories import ETCD
@@ -66,8 +66,7 @@ def test_a_timer_does_not_open_a_cluster_that_waits_for_a_migration(tmp_path):
         health = client.send("Health.Watch", M.HealthCheckRequest(), timeout=PATIENCE)
         assert next(health).status == NOT_SERVING
         # Ten periods of the timer.
-        with pytest.raises(AssertionError, match="not true within"):
-            eventually(lambda: client.call("Health.Check").status == SERVING, 1)
+        never(lambda: client.call("Health.Check").status != NOT_SERVING, 1)
         assert failure(client.range, b"/beat") == ("UNAVAILABLE", "moonraft: the cluster waits for a migration from etcd")
         status, text = http_status(new.url + "/readyz")
         assert status == 503 and b"waits for a migration" in text

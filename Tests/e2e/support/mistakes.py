@@ -11,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import textwrap
+import time
 from pathlib import Path
 
 import grpc
@@ -34,6 +35,14 @@ def until(condition):
         with contextlib.suppress(grpc.RpcError):
             return condition()
     return eventually(attempt, PATIENCE)
+
+
+def never(condition, seconds):
+    """For the few things that no event can rule out."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        assert not condition()
+        time.sleep(0.1)
 
 
 # -- Data
@@ -298,5 +307,7 @@ class Operator:
             member.spawn()
 
     def disarm(self, via):
+        """Also checks that the alarm stays away for three election timeouts. A leader would raise it again within one."""
         disarm, = commands("Two histories")
-        self.paste(disarm, via=via)
+        assert "alarm:CORRUPT" in self.paste(disarm, via=via)
+        never(lambda: alarms(via), 1.5)
