@@ -35,7 +35,7 @@ enum FaultKind: CaseIterable {
 enum FaultEnd {
     case restart(NodeID)
     case resume(NodeID, run: Int)
-    case heal([(from: NodeID, to: NodeID)])
+    case heal([(from: Address, to: Address)])
     case transfersWork
     /// The scrub reads a member's database.
     case scrub(NodeID)

@@ -26,6 +26,7 @@ extension Simulation {
 
     private var running: [SimulatedMember] { members.filter { $0.isRunning } }
 
+    private var addresses: [Address] { pods.isEmpty ? members.map(\.address) : pods.map(\.address) }
     private var leader: SimulatedMember? { running.first { $0.process?.replica.role == .leader } }
 
     private func begin(_ kind: FaultKind) {
@@ -41,7 +42,7 @@ extension Simulation {
         case .pause: pause(faultRandom.pick(running))
         case .pauseLeader: if let leader { pause(leader) }
         case .partition: partition()
-        case .oneWay: cut([(faultRandom.pick(members).id, faultRandom.pick(members).id)])
+        case .oneWay: cut([(faultRandom.pick(addresses), faultRandom.pick(addresses))])
         case .isolateLeader: if let leader { isolate(leader) }
         case .swizzle: swizzle()
         case .transferLeadership: transfer()
@@ -111,7 +112,8 @@ extension Simulation {
         let lost = members.filter { $0.isDamaged || $0.isEmptied || $0.backend.state.needsRepair }
         let memberships = running.compactMap { $0.process?.replica.raft.confState }.filter { !$0.voters.isEmpty }
         // A managed cluster may shrink at any time, and loses its volumes in its own way.
-        return pods.isEmpty && running.count >= 3 && lost.count < 2 && !isChangingMembership
+        // A mistake of the operator is the only loss of its run.
+        return pods.isEmpty && mistake == nil && running.count >= 3 && lost.count < 2 && !isChangingMembership
             && memberships.allSatisfy { membership in
                 membership.voters.count >= 3 && !lost.contains { membership.contains($0.id) }
             }
@@ -186,18 +188,18 @@ extension Simulation {
 
     // MARK: Network
 
-    private func cut(_ routes: [(from: NodeID, to: NodeID)]) {
+    private func cut(_ routes: [(from: Address, to: Address)]) {
         for route in routes { network.cut(from: route.from, to: route.to) }
         trace.write(now, "cut \(routes.map { "\($0.from)>\($0.to)" })")
         schedule(.endFault(.heal(routes)), after: faultDuration())
     }
 
     private func partition() {
-        let side = members.map { _ in faultRandom.chance(500) }
-        var routes: [(NodeID, NodeID)] = []
-        for (from, fromSide) in zip(members, side) {
-            for (to, toSide) in zip(members, side) where fromSide != toSide {
-                routes.append((from.id, to.id))
+        let side = addresses.map { _ in faultRandom.chance(500) }
+        var routes: [(Address, Address)] = []
+        for (from, fromSide) in zip(addresses, side) {
+            for (to, toSide) in zip(addresses, side) where fromSide != toSide {
+                routes.append((from, to))
             }
         }
         cut(routes)
@@ -205,18 +207,18 @@ extension Simulation {
 
     private func isolate(_ leader: SimulatedMember) {
         let directions = faultRandom.below(3)
-        var routes: [(NodeID, NodeID)] = []
-        for other in members where other.id != leader.id {
-            if directions != 0 { routes.append((leader.id, other.id)) }
-            if directions != 1 { routes.append((other.id, leader.id)) }
+        var routes: [(Address, Address)] = []
+        for other in addresses where other != leader.address {
+            if directions != 0 { routes.append((leader.address, other)) }
+            if directions != 1 { routes.append((other, leader.address)) }
         }
         cut(routes)
     }
 
     private func swizzle() {
-        for member in members where faultRandom.chance(600) {
-            for other in members where other.id != member.id && faultRandom.chance(700) {
-                network.clog(from: member.id, to: other.id, until: now + faultDuration() / 4)
+        for from in addresses where faultRandom.chance(600) {
+            for to in addresses where to != from && faultRandom.chance(700) {
+                network.clog(from: from, to: to, until: now + faultDuration() / 4)
             }
         }
     }
@@ -251,6 +253,7 @@ extension Simulation {
         network.healForGood()
         for member in members {
             member.disk.fault = nil
+            member.isHeldDown = false
             if let process = member.process { resume(member, process) } else { start(member) }
         }
     }

@@ -1,31 +1,78 @@
-// Connects the members' processes. Each process sends a Hello to every other one, and its messages are accepted once
-// the other replica has admitted it. The transport does the same on its connections (Sources/Transport/Peering).
+// The handshake on a new connection. The checks are those of Peering/PeerAdmission.swift, AcceptedConnection.swift and
+// PeerLink.swift.
 
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 
 extension Simulation {
-    /// Tells a process which members to connect to.
-    func connect(_ member: SimulatedMember, _ process: MemberProcess, to peers: [Member]) {
-        // Members that leave through a joint configuration vote until it has been left.
-        let leaving = process.replica.raft.confState.members.filter { id in !peers.contains { $0.id == id } }
-        var ids = (peers.map(\.id) + leaving).filter { $0 != member.id }
-        // Peers that were admitted before this member knew them stay until the log lists them.
-        ids += process.links.filter { id in
-            !ids.contains(id) && !process.rejectedPeers.contains(id) && knowsLaterMembership(id, than: process)
-        }
-        for id in ids where !process.links.contains(id) {
-            schedule(.sendHello(from: member.id, run: member.run, to: id), after: hostRandom.within(knobs.delay))
-        }
-        process.links = ids
+    /// Why an acceptor rejects a Hello, as far as that matters to the dialler.
+    private enum Refusal {
+        case otherCluster, removed, otherDirectory, other
     }
 
-    /// Lets processes that have lost their connection to a started process try again.
-    func connectOthers(to member: SimulatedMember) {
-        for other in members where other.process?.links.contains(member.id) == true {
-            schedule(.sendHello(from: other.id, run: other.run, to: member.id), after: hostRandom.within(knobs.delay))
+    func hello(of member: SimulatedMember, _ process: MemberProcess) -> PeerHello {
+        var hello = PeerHello(peer: member.id, peerInfo: process.replica.peerInfo, handshake: nil)
+        hello.peerURLs = [url(of: member.address)]
+        return hello
+    }
+
+    /// Sends a Hello to whichever process listens at the address of member `to`.
+    func dial(from: NodeID, run: Int, to: NodeID) {
+        guard let (dialler, own) = process(from, run), let link = own.link(to: to), link.run == nil,
+            let (acceptor, process) = listener(at: address(of: to)), canTalk(dialler.address, acceptor.address)
+        else { return }
+        var hello = hello(of: dialler, own)
+        hello.isOfOtherCluster = own.clusterID != process.clusterID
+        let refusal: Refusal
+        if hello.isOfOtherCluster {
+            refusal = .otherCluster
+        } else if process.rejectedPeers.contains(from) {
+            refusal = .removed
+        } else if acceptor.id != to {
+            return
+        } else if process.link(to: from) == nil, !hello.peerInfo.knowsLaterMembership(than: process.replica.peerInfo) {
+            refusal = .other
+        } else {
+            hello.handshake = nextHandshake
+            process.undecided[nextHandshake] = PeerRun(id: from, run: run)
+            nextHandshake += 1
+            link.owesHello = false
+            return post(.receivedHello(hello), to: acceptor)
         }
+        post(.receivedHello(hello), to: acceptor)
+        refuse(refusal, PeerRun(id: from, run: run), target: to, by: acceptor, process)
+    }
+
+    /// Passes a rejection to the dialler.
+    private func refuse(_ refusal: Refusal, _ peer: PeerRun, target: NodeID, by acceptor: SimulatedMember, _ process: MemberProcess) {
+        guard let (dialler, own) = self.process(peer.id, peer.run) else { return }
+        var hello = hello(of: acceptor, process)
+        switch refusal {
+        case .otherCluster: (hello.peer, hello.isOfOtherCluster) = (target, true)
+        case .removed:
+            let info = own.replica.peerInfo
+            let mayKnow = acceptor.id == target || hello.peerInfo.knowsLaterMembership(than: info)
+            if mayKnow, !info.contradicts(hello.peerInfo, as: dialler.id) {
+                marks.add(.toldOfRemoval)
+                checkRemoval(of: dialler, own, reportedBy: process)
+                return evict(dialler, own, as: .removed)
+            }
+            hello.rejection = .removed
+        case .otherDirectory: hello.rejection = .otherDirectory
+        case .other: break
+        }
+        post(.receivedHello(hello), to: dialler)
+    }
+
+    /// Opens a connection that the acceptor's replica has admitted.
+    private func welcome(_ peer: PeerRun, by acceptor: SimulatedMember, _ process: MemberProcess) {
+        process.admitted.insert(peer)
+        addLink(to: peer.id, acceptor, process)
+        guard let (dialler, own) = self.process(peer.id, peer.run), let link = own.link(to: acceptor.id) else { return }
+        (link.run, link.heardAt) = (acceptor.run, now)
+        post(.reachable(acceptor.id), to: dialler)
+        resendHello(on: link, dialler, own)
     }
 
     /// The response of another member to a joining member that looks up the cluster.
@@ -35,28 +82,6 @@ extension Simulation {
         let known = hostRandom.pick(others).process?.replica.machine.members ?? []
         return known.contains { $0.id == member.id }
             ? known : known + [Self.describe(member.id, isLearner: member.isLearner)]
-    }
-
-    private func knowsLaterMembership(_ id: NodeID, than process: MemberProcess) -> Bool {
-        member(id)?.process?.replica.peerInfo.knowsLaterMembership(than: process.replica.peerInfo) == true
-    }
-
-    /// Repeats the Hello until the process is admitted, as long as both run.
-    func sendHello(from: NodeID, run: Int, to: NodeID) {
-        guard let (_, sender) = process(from, run), let receiver = member(to), let process = receiver.process
-        else { return }
-        let peer = PeerRun(id: from, run: run)
-        if process.admitted.contains(peer) || !sender.links.contains(to) { return }
-        schedule(.sendHello(from: from, run: run, to: to), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
-        if network.isCut(from: from, to: to) || network.isCut(from: to, to: from) { return }
-        // The same rule as in the transport (PeerAdmission.swift).
-        let isAcceptable = process.links.contains(from) || knowsLaterMembership(from, than: process)
-        if process.rejectedPeers.contains(from) || !isAcceptable { return }
-        process.undecided[nextHandshake] = peer
-        post(
-            .receivedHello(PeerHello(peer: from, peerInfo: sender.replica.peerInfo, handshake: nextHandshake)),
-            to: receiver)
-        nextHandshake += 1
     }
 
     /// Writes a small file. The node stops after an error.
@@ -74,38 +99,23 @@ extension Simulation {
         switch effect {
         case .record(let incarnations): save(member) { try process.incarnations.save(incarnations) }
         case .saveMembership(let membership): save(member) { try process.membership.save(membership) }
-        case .sendHelloAs(let peerInfo):
-            // New connections get it from the replica. Existing ones are informed here.
-            let peer = PeerRun(id: member.id, run: member.run)
-            for other in members where other.process?.admitted.contains(peer) == true {
-                if network.isCut(from: member.id, to: other.id) { continue }
-                post(.receivedHello(PeerHello(peer: member.id, peerInfo: peerInfo, handshake: nil)), to: other)
+        case .sendHelloAs:
+            for link in process.links {
+                link.owesHello = true
+                resendHello(on: link, member, process)
             }
         case .response(let handshake, let rejection):
             guard let peer = process.undecided.removeValue(forKey: handshake) else { return }
             trace.write(now, "m\(member.id) lets m\(peer.id) in: \(rejection.map { "no, \($0.reason)" } ?? "yes")")
-            guard rejection != nil else {
-                process.admitted.insert(peer)
-                if !process.links.contains(peer.id) {
-                    process.links.append(peer.id)
-                    schedule(
-                        .sendHello(from: member.id, run: member.run, to: peer.id), after: hostRandom.within(knobs.delay)
-                    )
-                }
-                return
-            }
-            guard let (sender, _) = self.process(peer.id, peer.run) else { return }
-            let peerInfo = process.replica.peerInfo
-            post(.receivedHello(PeerHello(peer: member.id, peerInfo: peerInfo, handshake: nil)), to: sender)
+            guard let rejection else { return welcome(peer, by: member, process) }
+            refuse(rejection.reason == .otherDirectory ? .otherDirectory : .other, peer, target: member.id, by: member, process)
         case .disconnect(let id):
-            guard let peer = self.member(id), process.admitted.remove(PeerRun(id: id, run: peer.run)) != nil else {
-                return
-            }
-            schedule(.sendHello(from: id, run: peer.run, to: member.id), after: hostRandom.within(knobs.delay))
+            if let peer = self.member(id) { process.admitted.remove(PeerRun(id: id, run: peer.run)) }
         case .leave(let reason):
             trace.write(now, "m\(member.id) leaves: \(reason)")
-            member.fate = .lost
-            stop(member, losesPower: false)
+            marks.add(message: reason)
+            checkLeave(of: member, process)
+            evict(member, process, as: .lost)
         }
     }
 }

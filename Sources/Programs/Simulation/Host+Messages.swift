@@ -9,13 +9,16 @@ extension Simulation {
     // MARK: Messages
 
     func send(_ message: PeerMessage, from member: SimulatedMember) {
-        if case .raft(let raft) = message, let replica = member.process?.replica {
-            checker.sending(
-                raft, log: member.mirror, currentTerm: replica.term, role: replica.role)
+        guard let process = member.process else { return }
+        if case .raft(let raft) = message {
+            strict?.sending(raft, log: member.mirror, currentTerm: process.replica.term, role: process.replica.role)
+            checkAcknowledgement(raft, by: process)
         }
         trace.write(now, "m\(member.id) -> m\(message.to) \(brief(message))")
         checkCodec(message)
-        for arrival in network.arrivals(from: member.id, to: message.to, now: now) {
+        guard let link = process.link(to: message.to), link.run != nil else { return }
+        resendHello(on: link, member, process)
+        for arrival in network.arrivals(from: member.address, to: address(of: message.to), now: now) {
             queue.schedule(.deliver(message, run: member.run), at: arrival)
         }
     }
@@ -30,13 +33,9 @@ extension Simulation {
 
     func deliver(_ message: PeerMessage, _ run: Int) {
         guard let member = member(message.to), member.isRunning else {
-            // The connection is refused, and the sender notices it.
-            if let sender = self.member(message.from), let process = sender.process,
-                !process.unreachablePeers.contains(message.to), hostRandom.chance(200)
-            {
-                process.unreachablePeers.append(message.to)
-                post(.unreachable(message.to), to: sender)
-                schedule(.connect(from: message.from, run: sender.run, to: message.to), after: reconnectTime)
+            // The connection is reset, and the sender notices it.
+            if let (sender, process) = process(message.from, run), let link = process.link(to: message.to), hostRandom.chance(200) {
+                close(link, of: sender)
             }
             return
         }
@@ -44,19 +43,8 @@ extension Simulation {
         guard let process = member.process, !process.rejectedPeers.contains(message.from),
             process.admitted.contains(PeerRun(id: message.from, run: run))
         else { return }
+        if case .raft(let raft) = message { noteContradiction(in: raft, for: member, process) }
         post(.received(message), to: member)
-    }
-
-    private var reconnectTime: Nanoseconds { hostRandom.within(knobs.tick...knobs.electionTimeout) }
-
-    /// Tries to connect again until it succeeds, then notifies the replica.
-    func connect(from: NodeID, run: Int, to: NodeID) {
-        guard let (sender, process) = process(from, run) else { return }
-        guard member(to)?.isRunning == true, !network.isCut(from: from, to: to) else {
-            return schedule(.connect(from: from, run: run, to: to), after: reconnectTime)
-        }
-        process.unreachablePeers.removeAll { $0 == to }
-        post(.reachable(to), to: sender)
     }
 
     // MARK: Snapshots
@@ -79,15 +67,15 @@ extension Simulation {
             file: SimulatedSnapshot(metadata: metadata, state: state))
         let time = hostRandom.within(knobs.delay) * 20 + UInt64(state.records.count) * 20 * microsecond
         let isBroken =
-            !isQuiet && (breaksTransfers ? hostRandom.chance(800) : hostRandom.chance(100))
-            || network.isCut(from: member.id, to: request.to)
+            !isQuiet && (holdsTransfers || hostRandom.chance(breaksTransfers ? 800 : 100))
+            || network.isCut(from: member.address, to: address(of: request.to))
         trace.write(now, "m\(member.id) sends a snapshot at \(metadata.index) to m\(request.to), broken \(isBroken)")
         schedule(isBroken ? .snapshotEnds(transfer, succeeded: false) : .snapshotArrives(transfer), after: time)
     }
 
     func snapshotArrives(_ transfer: SnapshotTransfer) {
         guard let member = member(transfer.to), let process = member.process,
-            !network.isCut(from: transfer.from, to: transfer.to),
+            !network.isCut(from: address(of: transfer.from), to: member.address),
             !process.rejectedPeers.contains(transfer.from),
             process.admitted.contains(PeerRun(id: transfer.from, run: transfer.fromRun))
         else { return snapshotEnds(transfer, false) }
@@ -114,7 +102,7 @@ extension Simulation {
     // MARK: Events
 
     func publish(_ batch: EventBatch, _ member: SimulatedMember, _ process: MemberProcess) {
-        checker.published(batch, after: process.publishedRevision, by: member.id)
+        strict?.published(batch, after: process.publishedRevision, by: member.id)
         process.publishedRevision = batch.revision
     }
 
@@ -122,6 +110,7 @@ extension Simulation {
     func restored(_ revision: Int64, _ member: SimulatedMember, _ process: MemberProcess) {
         snapshotsInstalled += 1
         trace.write(now, "m\(member.id) restored to revision \(revision)")
+        guard strict != nil else { return }
         let store = process.replica.machine.store
         var next = process.publishedRevision + 1
         checker.require(

@@ -12,14 +12,15 @@ extension Simulation {
 
     func handOut(_ batch: PersistBatch, _ member: SimulatedMember, _ process: MemberProcess) {
         trace.note(now, 6, member.id, batch.sequence, UInt64(batch.entries.count))
+        if now < member.stalledUntil, process.stalledSince == nil { process.stalledSince = now }
         if let snapshot = batch.snapshot {
-            checker.require(
+            strict?.require(
                 checker.isCommitted(index: snapshot.index, term: snapshot.term),
                 "member \(member.id) takes a snapshot at \(snapshot.index) over, which is not committed")
         }
         let isWhole = member.mirror.handOut(batch)
         checker.require(isWhole, "member \(member.id) persists a log with a gap: \(batch)")
-        checker.handedOut(batch, by: member.id, log: member.mirror)
+        strict?.handedOut(batch, by: member.id, log: member.mirror)
         let raft = process.replica.raft
         if raft.role == .leader, batch.entries.contains(where: { $0.kind == .configChange && $0.term == raft.term }) {
             checker.require(
@@ -45,6 +46,7 @@ extension Simulation {
 
     func logDone(_ id: NodeID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
+        if now < member.stalledUntil { return queue.schedule(.logDone(id, run: run), at: member.stalledUntil) }
         let jobs = Array(process.logQueue.prefix(process.logJobsUnderWay))
         do {
             try write(jobs.map(\.job), process.wal)
@@ -109,7 +111,7 @@ extension Simulation {
         let job = process.backendQueue.removeFirst()
         switch job {
         case .commit(let pending):
-            checker.backendCommits(
+            strict?.backendCommits(
                 index: pending.appliedIndex, term: pending.appliedTerm, log: member.mirror, by: id)
             member.backend.state.apply(pending)
             post(.backendCommitted(pending), to: member)
@@ -118,6 +120,7 @@ extension Simulation {
             guard let file = member.snapshots.first(where: { $0.metadata == metadata }) else {
                 return checker.fail("member \(id) installs a snapshot at \(metadata.index) that never arrived")
             }
+            checkInstallation(of: file.state, on: member, process)
             member.backend.state = file.state
             member.snapshots.removeAll { $0.metadata.index < metadata.index }
             // As in the node, the records are read before the replica learns of the snapshot.
@@ -125,6 +128,9 @@ extension Simulation {
                 of: process.reader, configuration: process.replica.machine.store.configuration)
             post(
                 .snapshotInstalled(InstalledSnapshot(state: file.state, contents: contents)), to: member)
+        case .hashHistory(let job) where job.verifiesFile && !member.backend.state.damaged.isEmpty:
+            marks.add(.shrinkFindsDamage)
+            post(.damaged(.records(member.backend.state.damaged)), to: member)
         case .hashHistory(let job):
             if let found = try? process.replica.machine.store.hash(revision: job.revision, reader: process.reader),
                 found.compactRevision == job.compactRevision

@@ -50,6 +50,8 @@ extension Simulation {
             }
         }
         guard member.process === process else { return }
+        process.hasConceded = mistake != nil && replica.serving == .otherHistory
+        checkStall(of: member, process)
         let wake = max(replica.nextWake, time) - process.clockOffset
         if wake < process.scheduledWake || process.scheduledWake <= now {
             process.scheduledWake = wake
@@ -59,12 +61,10 @@ extension Simulation {
 
     /// Carries out the replica's effects in the order that Effects.swift requires.
     private func carryOut(_ effects: Effects, _ member: SimulatedMember, _ process: MemberProcess) {
-        if let reason = effects.fatal {
-            checker.fail("member \(member.id) stops itself: \(reason)")
-            return
-        }
+        if let reason = effects.fatal { return stopsItself(member, because: reason) }
+        marks.add(effects, of: process.replica)
         for case .databaseDamaged(let reason, _) in effects.logEvents {
-            checker.require(member.backend.state.needsRepair || member.isDamaged, "member \(member.id): \(reason)")
+            strict?.require(member.backend.state.needsRepair || member.isDamaged, "member \(member.id): \(reason)")
         }
         for case .repairFinished in effects.logEvents { repairs += 1 }
         for effect in effects.handshakes where member.process === process { perform(effect, member, process) }
@@ -72,15 +72,17 @@ extension Simulation {
         if let peers = effects.peers {
             process.rejectedPeers = effects.removedPeers
             if !peers.isEmpty { connect(member, process, to: peers) }
+            checkLastCopy(member, process)
         }
         if let batch = effects.persist { handOut(batch, member, process) }
         observe(effects, member, process)
+        checkLeader(member, process, effects)
         for message in effects.messages { send(message, from: member) }
         if effects.persist != nil { startLog(member, process) }
         // Publish an installed snapshot before the entries applied on top of it.
         if let revision = effects.restoredRevision { restored(revision, member, process) }
         for applied in effects.applied {
-            checker.applied(applied, by: member.id)
+            strict?.applied(applied, by: member.id)
             trace.note(now, 3, member.id, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }
         }
@@ -102,8 +104,7 @@ extension Simulation {
             member.snapshots.removeAll { $0.metadata == unused }
         }
         if effects.isRemoved {
-            member.fate = .removed
-            stop(member, losesPower: false)
+            evict(member, process, as: .removed)
         } else if effects.isStopped {
             stop(member, losesPower: false)
         }
@@ -116,7 +117,7 @@ extension Simulation {
             trace.note(now, 4, member.id, soft.term, UInt64(soft.role.rawValue))
             trace.write(now, "m\(member.id) \(soft.role) in term \(soft.term), leader \(soft.leader ?? 0)")
             if soft.role == .leader {
-                checker.becameLeader(
+                strict?.becameLeader(
                     member.id, term: soft.term, log: member.mirror,
                     memberships: [process.confState, replica.raft.confState])
             }
@@ -128,6 +129,7 @@ extension Simulation {
         if member.isDamaged, !replica.raft.isLogIncomplete, replica.raft.log.stableIndex == replica.lastIndex {
             member.isDamaged = false
         }
+        guard strict != nil else { return }
         let commit = min(replica.commitIndex, member.mirror.lastIndex)
         if commit != process.commitIndex {
             if replica.role == .leader, process.leadsTerm == replica.term, commit > process.commitIndex {

@@ -11,7 +11,7 @@ extension Simulation {
 
     /// Starts a member's process from the contents of its disk.
     func start(_ member: SimulatedMember) {
-        guard member.fate == .alive, !member.isRunning else { return }
+        guard member.fate == .alive, !member.isRunning, !member.isHeldDown else { return }
         member.run += 1
         let clockOffset = hostRandom.within(0...1_000 * second)
         // The node may also keep a file with damaged records, but that is the same as damage directly after the start.
@@ -25,33 +25,61 @@ extension Simulation {
                 options: recoveryOptions(member, now: now + clockOffset))
             let process = MemberProcess(
                 recovered, reader: BackendStateRecordReader(member.backend), clockOffset: clockOffset)
+            guard process.replica.raft.id == member.id else {
+                return checker.fail("machine \(member.address) runs with a copy of member \(process.replica.raft.id)")
+            }
             checkRecovered(member, process)
             member.process = process
-            if machine.members.isEmpty, let saved = process.membership.load()?.members, !saved.isEmpty {
-                connect(member, process, to: saved)
-            } else if member.initialMembers.isEmpty {
-                let found = lookup(for: member)
-                process.replica.join(found)
-                connect(member, process, to: found)
-            }
+            if recovered.tornTail != nil { marks.add(.tornWriteCut) }
             trace.note(now, 1, member.id, process.replica.lastIndex)
             trace.write(
                 now,
                 "m\(member.id) starts: applied \(machine.appliedIndex), log to "
                     + "\(process.replica.lastIndex), term \(process.replica.term), torn "
                     + "\(recovered.tornTail != nil), lost \(recovered.logLoss ?? "nothing")")
-            scheduleTurn(member, process)
-            connectOthers(to: member)
+            takePlace(member, process)
         } catch {
             trace.write(now, "m\(member.id) cannot start: \(error)")
             if member.disk.hasFailed {
                 stop(member, losesPower: false)
             } else if member.isDamaged, (ConfState(stored: machine.confState)?.voters.count ?? 0) <= 1 {
-                member.fate = .lost
+                giveUpDirectory(of: member)
+            } else if mistake == .cloneVolume, member.isTampered {
+                marks.add(.clonedDirectory)
+                giveUpDirectory(of: member)
             } else {
                 checker.fail("member \(member.id) cannot start: \(error)")
             }
         }
+    }
+
+    /// Connects a started process with its cluster, unless it no longer belongs there (Node/OpenedData.swift).
+    private func takePlace(_ member: SimulatedMember, _ process: MemberProcess) {
+        let replica = process.replica
+        if replica.hasLeft { return evict(member, process, as: .removed) }
+        if replica.machine.members.isEmpty {
+            var peers = process.membership.load()?.members ?? []
+            if peers.isEmpty { peers = pods.isEmpty ? lookup(for: member) : exchange(&member.joined, with: []) }
+            if peers.isEmpty, !pods.isEmpty {
+                marks.add(.stoppedBeforeJoining)
+                return evict(member, process, as: .removed)
+            }
+            replica.join(peers)
+            connect(member, process, to: peers)
+        }
+        askBeforeServing(member, process)
+        scheduleTurn(member, process)
+        schedule(.tendLinks(member.id, run: member.run), after: knobs.tick)
+        connectOthers(to: member)
+    }
+
+    var walConfiguration: WALConfiguration { WALConfiguration(segmentBytes: knobs.segmentBytes) }
+
+    /// A member as its settings describe it.
+    func settings(of member: SimulatedMember) -> Member {
+        Member(
+            id: member.id, name: pod(of: member)?.entry.name ?? "m\(member.address)", peerURLs: [url(of: member.address)],
+            clientURLs: ["http://c\(member.id)"])
     }
 
     private var storeConfiguration: MVCCConfiguration {
@@ -83,7 +111,7 @@ extension Simulation {
         raft.maxCommittedBytesPerReady = knobs.maxCommittedBytesPerReady
         raft.maxRetainedEntries = knobs.catchUpEntries
         raft.maxCatchUpEntries = knobs.catchUpEntries * 2
-        let wal = WALConfiguration(segmentBytes: knobs.segmentBytes)
+        let wal = walConfiguration
         raft.maxEntryBytes = wal.maxEntryBytes
         var replica = ReplicaConfiguration()
         replica.tickMilliseconds = knobs.tick / millisecond
@@ -95,21 +123,16 @@ extension Simulation {
         replica.snapshotCount = knobs.snapshotCount
         replica.catchUpEntries = UInt64(knobs.catchUpEntries)
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
-        replica.historyComparisonNanoseconds = 3 * second
+        replica.historyComparisonNanoseconds = knobs.historyComparison
+        replica.wallClockOffsetMicroseconds = wallClockMicroseconds - now / microsecond
         replica.clusterVersion = "3.6.0"
         replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.
         replica.joinWaitMilliseconds = 40_000
-        let pod = pod(of: member)
-        replica.wantedMembers = pod?.wanted
+        replica.wantedMembers = pod(of: member)?.wanted
         var options = RecoveryOptions(
-            beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers), clusterID: 1,
-            memberID: member.id,
-            member: Member(
-                id: member.id, name: pod?.entry.name ?? "m\(member.id)",
-                peerURLs: pod?.entry.peerURLs ?? ["http://m\(member.id)"],
-                clientURLs: ["http://c\(member.id)"]),
-            walDirectory: Self.walDirectory, raft: raft, salt: hostRandom.next(),
+            beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers), clusterID: member.clusterID,
+            memberID: member.id, member: settings(of: member), walDirectory: Self.walDirectory, raft: raft, salt: hostRandom.next(),
             randomSeed: hostRandom.next(), run: hostRandom.next(), now: now)
         options.wal = wal
         options.replica = replica

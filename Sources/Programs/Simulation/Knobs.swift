@@ -5,6 +5,7 @@
 struct Knobs {
     // The cluster.
     var initialMembers: Int
+    var isManaged = false
     var tick: Nanoseconds
     var electionTicks: Int
     var heartbeatTicks: Int
@@ -22,6 +23,8 @@ struct Knobs {
     var requestTimeout: Nanoseconds
     var maxEntriesPerApplyBatch: Int
     var compactionBatch: Int
+    /// Time between two comparisons of the members' histories; nil for one in each process.
+    var historyComparison: Nanoseconds? = 3 * second
 
     // The network.
     var delay: ClosedRange<Nanoseconds>
@@ -119,9 +122,12 @@ struct Knobs {
 
     var electionTimeout: Nanoseconds { tick * UInt64(electionTicks) }
 
-    /// One line for the trace and for a failing seed.
+    mutating func leaveOut(_ kind: FaultKind) {
+        faultWeights = zip(FaultKind.allCases, faultWeights).map { $0 == kind ? 0 : $1 }
+    }
+
     var summary: String {
-        "initial=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
+        "managed=\(isManaged) initial=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
             + "preVote=\(preVote) loss=\(lossPerMille) duplicate=\(duplicatePerMille) reorders=\(reorders) "
             + "catchUp=\(catchUpEntries) snapshotCount=\(snapshotCount) segment=\(segmentBytes) "
             + "clients=\(clients) keys=\(keys) membership=\(changesMembership) disks=\(breaksDisks) empties=\(emptiesDisks)"

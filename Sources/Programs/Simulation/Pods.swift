@@ -12,10 +12,14 @@ final class SimulatedPod {
     let index: Int
     /// The size in this pod's copy of the configuration.
     var size: Int
+    /// A size that stays in its copy by mistake.
+    var wrongSize: Int?
     /// Nil while the pod waits to join.
     var member: SimulatedMember?
-    /// Whether its volume holds the data of a removed member.
-    var isRemoved = false
+    /// The data of its last member, while the pod waits to join again.
+    var former: Remains?
+    /// The data of earlier members, the latest at the end.
+    var setAside: [Remains] = []
     /// Nil unless a waiting process runs.
     var formation: Formation?
 
@@ -28,11 +32,16 @@ final class SimulatedPod {
 
     var entry: WantedMembers.Entry { Self.entry(index) }
     var wanted: WantedMembers { WantedMembers((0..<size).map(Self.entry), spares: (size..<Self.count).map(Self.entry)) }
-    var hasData: Bool { member != nil || isRemoved }
+    var address: Address { Address(index + 1) }
+    var hasData: Bool { member != nil || former != nil }
+
+    func loseVolume() { (member, former, setAside, formation) = (nil, nil, [], nil) }
 }
 
 extension Simulation {
     func pod(of member: SimulatedMember) -> SimulatedPod? { pods.first { $0.member === member } }
+
+    func pod(at address: Address) -> SimulatedPod? { pods.first { $0.address == address } }
 
     /// A sole member that loses its volume cannot be told from a new one, so runs have either that size or that fault.
     func resizeOrLoseVolume() {
@@ -50,32 +59,21 @@ extension Simulation {
             member.fate = .lost
             stop(member, losesPower: true)
         }
-        (pod.member, pod.isRemoved, pod.formation) = (nil, false, nil)
+        pod.loseVolume()
     }
 
     func podTurn(_ pod: SimulatedPod) {
         schedule(.podTurn(pod), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
-        if pod.size != wantedSize, hostRandom.chance(300) {
-            pod.size = wantedSize
+        let size = pod.wrongSize ?? wantedSize
+        if pod.size != size, hostRandom.chance(300) {
+            pod.size = size
             if let member = pod.member { post(.wantedMembers(pod.wanted), to: member) }
         }
         guard let member = pod.member else { return askToJoin(pod) }
-        // The transport delivers a Hello that a cut has held up. The simulated network drops it.
-        if let process = member.process { perform(.sendHelloAs(process.replica.peerInfo), member, process) }
-        if member.isRunning, isToldOfRemoval(member) {
-            member.fate = .removed
-            stop(member, losesPower: false)
-        }
         if member.fate != .alive {
-            (pod.member, pod.isRemoved) = (nil, true)
+            (pod.member, pod.former) = (nil, member.remains)
         } else if let replica = member.process?.replica, replica.peerInfo.isStopping, replica.mayStop || isQuiet {
             post(.stop, to: member)
-        }
-    }
-
-    private func isToldOfRemoval(_ member: SimulatedMember) -> Bool {
-        members.contains { other in
-            other.process?.rejectedPeers.contains(member.id) == true && !network.isCut(from: other.id, to: member.id)
         }
     }
 
@@ -91,11 +89,11 @@ extension Simulation {
             pod.formation
             ?? Formation(
                 JoinRequest(id: newID(), peerURLs: pod.entry.peerURLs), wanted: pod.wanted,
-                formerCluster: pod.isRemoved ? 1 : nil)
+                formerCluster: pod.former?.clusterID)
         formation.wanted = pod.wanted
         var responses: [String: Formation.Response] = [:]
         for url in formation.targets {
-            responses[url] = pods.first { $0.entry.peerURLs == [url] }.map { response(of: $0, to: formation.request) }
+            responses[url] = pods.first { $0.entry.peerURLs == [url] }.map { response(of: $0, to: formation.request, from: pod) }
         }
         let id = formation.request.id
         let decision = formation.decide(responses, newID: newID)
@@ -105,32 +103,38 @@ extension Simulation {
         case .found:
             checker.require(members.isEmpty, "p\(pod.index) founds a second cluster")
             let own = Member(id: id, name: pod.entry.name, peerURLs: pod.entry.peerURLs, clientURLs: [])
-            pod.member = SimulatedMember(id: id, initialMembers: [own])
-        case .join:
+            pod.member = SimulatedMember(id: id, initialMembers: [own], address: pod.address)
+        case .join(let clusterID, let listed):
             checker.require(member(id) == nil, "member \(id) gets a second data directory")
-            pod.member = SimulatedMember(id: id, initialMembers: [], isLearner: true)
+            pod.member = SimulatedMember(id: id, initialMembers: [], isLearner: true, address: pod.address)
+            pod.member?.clusterID = clusterID
+            pod.member?.joined = listed
         }
         trace.write(now, "p\(pod.index) becomes m\(id)")
-        (pod.formation, pod.isRemoved) = (nil, false)
+        pod.formation = nil
+        setAside(in: pod)
         if let member = pod.member {
             members.append(member)
             start(member)
         }
     }
 
-    private func response(of pod: SimulatedPod, to request: JoinRequest) -> Formation.Response {
+    private func response(of pod: SimulatedPod, to request: JoinRequest, from asker: SimulatedPod) -> Formation.Response {
+        guard canTalk(asker.address, pod.address) else { return .failed("cut") }
         if !isQuiet, hostRandom.chance(knobs.lossPerMille) { return .failed("lost") }
         if let formation = pod.formation {
-            return pod.isRemoved ? .removed : .empty(id: formation.request.id, wanted: formation.wanted.summary)
+            return pod.former != nil ? .removed : .empty(id: formation.request.id, wanted: formation.wanted.summary)
         }
         guard let member = pod.member, let process = member.process, !process.isPaused else { return .failed("down") }
         // Some requests arrive long after their process has ended.
         let isLate = !isQuiet && hostRandom.chance(50)
-        schedule(
+        if asker.former.map({ $0.clusterID == process.clusterID }) ?? true {
+            schedule(
             .joinRequest(request, to: member.id), after: isLate ? 10 * knobs.electionTimeout : knobs.delay.upperBound)
+        }
         let replica = process.replica
         return .member(
-            clusterID: 1, members: replica.machine.members, hasLeader: replica.leader != nil,
+            clusterID: process.clusterID, members: replica.machine.members, hasLeader: replica.leader != nil,
             wanted: replica.peerInfo.wanted)
     }
 

@@ -25,12 +25,13 @@ package struct SimulationResult: Sendable {
     package var snapshots: Int
     package var repairs: Int
     package var simulatedSeconds: Int
+    package var marks: MarkCounts
 }
 
 extension Simulation {
     /// Once there are no faults, nothing takes this long: a replica's longest retry is a few election timeouts, the
     /// longest request timeout is 7 s, and the longest lease is 12 s.
-    private var restLimit: Nanoseconds { 60 * second + 60 * knobs.electionTimeout }
+    var restLimit: Nanoseconds { 60 * second + 60 * knobs.electionTimeout }
 
     /// Runs both phases.
     package static func run(seed: UInt64, operations: Int = 400, trace: Bool = false) -> SimulationResult {
@@ -43,7 +44,7 @@ extension Simulation {
         for member in members { start(member) }
         for client in 0..<knobs.clients { schedule(.client(client), after: workRandom.within(knobs.thinkTime)) }
         for pod in pods { schedule(.podTurn(pod), after: 0) }
-        schedule(pods.isEmpty ? .operatorTurn : .resize, after: second)
+        if mistake == nil { schedule(pods.isEmpty ? .operatorTurn : .resize, after: second) }
         schedule(.compareStates, after: second)
         if usesUsers { schedule(.administratorTurn, after: 0) }
         if usesScripts { schedule(.scriptTurn, after: 0) }
@@ -52,6 +53,16 @@ extension Simulation {
             schedule(.voteTurn, after: 0)
         }
         scheduleFault()
+        if let mistake { make(mistake) } else { serveClients() }
+        guard checker.failure == nil else { return }
+        trace.write(now, "the faults end")
+        endAllFaults()
+        guard strict != nil else { return settleAfterFork() }
+        issued = max(issued, knobs.operations)
+        comeToRest()
+    }
+
+    private func serveClients() {
         // This limit also applies when no request ever gets a response.
         let limit = 120 * second
         // Managed members change slowly, so their faults last longer than the clients.
@@ -59,10 +70,6 @@ extension Simulation {
         while issued < knobs.operations || now < minimum, now < limit {
             guard step() else { return }
         }
-        trace.write(now, "the faults end")
-        issued = max(issued, knobs.operations)
-        endAllFaults()
-        comeToRest()
     }
 
     private func comeToRest() {
@@ -149,11 +156,11 @@ extension Simulation {
         return leaders == 1
     }
 
-    private var restReport: String {
+    var restReport: String {
         members.map { member in
             guard let process = member.process else { return "m\(member.id) \(member.fate)" }
             let replica = process.replica
-            return "m\(member.id) \(replica.role) term \(replica.term) leader \(replica.leader ?? 0) applied "
+            return "m\(member.id) \(replica.serving) \(replica.role) term \(replica.term) leader \(replica.leader ?? 0) applied "
                 + "\(replica.machine.appliedIndex) commit \(replica.commitIndex) last \(replica.lastIndex) leases "
                 + "\(replica.machine.leaseCount) waiting \(replica.pendingRequests) voters "
                 + "\(replica.raft.confState.voters)"
@@ -163,11 +170,11 @@ extension Simulation {
     private var result: SimulationResult {
         SimulationResult(
             seed: seed, failure: checker.failure.map { "at \(now / microsecond) µs: \($0)" },
-            digest: trace.digest, knobs: knobs.summary, operations: Int(nextOperation) - 1,
+            digest: trace.digest, knobs: conditions, operations: Int(nextOperation) - 1,
             answered: checker.operationsAnswered, writes: checker.writesAcknowledged,
             denied: checker.writesDenied, reads: checker.readsChecked, events: eventsHandled,
             faults: faults.values.reduce(0, +),
             compared: checker.stateHashesCompared, snapshots: snapshotsInstalled, repairs: repairs,
-            simulatedSeconds: Int(now / second))
+            simulatedSeconds: Int(now / second), marks: marks)
     }
 }

@@ -37,6 +37,10 @@ struct BackendState: StateReader, Sendable {
     /// The records that fail their checksums.
     var damaged: [Revision] = []
     private var isLost = false
+    /// A record with a wrong value and a matching checksum. Only the rules know it.
+    private(set) var wrongRecord: Revision?
+    /// The highest revision that any client had seen when this database, or its source, was restored from a backup.
+    var revisionBeforeRestore: Int64 = 0
 
     /// The empty database that takes the place of one that is missing or cannot be opened.
     static var lost: BackendState {
@@ -57,10 +61,31 @@ struct BackendState: StateReader, Sendable {
             records.removeAll { gone.contains($0.revision) }
             damaged.removeAll(where: gone.contains)
         }
-        for change in commit.changes {
-            set(change.bucket, change.key, change.value)
-        }
+        apply(commit.changes)
     }
+
+    mutating func apply(_ changes: [BucketChange]) {
+        for change in changes { set(change.bucket, change.key, change.value) }
+    }
+
+    mutating func clear(_ bucket: StateBucket) { buckets[bucket] = nil }
+
+    /// Changes the value of the oldest record. Without a lease, the value is the last field.
+    mutating func falsifyFirstRecord() {
+        guard let first = records.first else { return }
+        var bytes = [UInt8](first.bytes)
+        bytes[bytes.count - 1] ^= 2
+        records[0] = bytes.withUnsafeBytes { BackendRecord(first.revision, first.isTombstone, $0) }
+        wrongRecord = first.revision
+    }
+
+    var meta: StoredMeta {
+        var meta = StoredMeta()
+        forEach(in: .meta) { key, value in precondition(meta.read(key, value), "bucket meta is malformed") }
+        return meta
+    }
+
+    var members: [Member] { (buckets[.members] ?? []).compactMap { $0.value.withUnsafeBytes { try? Member($0) } } }
 
     mutating func set(_ bucket: StateBucket, _ key: [UInt8], _ value: [UInt8]?) {
         var pairs = buckets[bucket] ?? []

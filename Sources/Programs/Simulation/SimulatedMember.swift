@@ -49,12 +49,11 @@ final class MemberProcess {
     var isTurnScheduled = false
     var scheduledWake: Nanoseconds = .max
     var isPaused = false
-    /// Members whose connection broke and has not been restored.
-    var unreachablePeers: [NodeID] = []
+    
     /// Members whose connections the transport rejects.
     var rejectedPeers: [NodeID] = []
     /// Members to which it connects and whose connections it accepts.
-    var links: [NodeID] = []
+    var links: [SimulatedLink] = []
     /// Hello messages that this replica has not decided on yet, by number.
     var undecided: [UInt64: PeerRun] = [:]
     /// Processes whose messages are accepted. Only looked up, never iterated.
@@ -74,6 +73,14 @@ final class MemberProcess {
     var confState: ConfState
     /// The term in which it is the leader; 0 when it is not.
     var leadsTerm: Term = 0
+    /// Whether another history served in place of this one at the end of the last turn.
+    var hasConceded = false
+    /// Whether it is an old sole voter that has reached a member of its grown cluster at its start.
+    var isOutgrown = false
+    /// The last append that contradicted a committed entry.
+    var contradiction: (leader: NodeID, term: Term, index: LogIndex)?
+    /// Since when a batch has been waiting for a stalled disk.
+    var stalledSince: Nanoseconds?
 
     init(_ recovered: Recovered, reader: BackendStateRecordReader, clockOffset: Nanoseconds) {
         replica = recovered.replica
@@ -86,6 +93,10 @@ final class MemberProcess {
         publishedRevision = replica.machine.store.currentRevision
         confState = replica.raft.confState
     }
+
+    var clusterID: UInt64 { wal.metadata.clusterID }
+
+    func link(to peer: NodeID) -> SimulatedLink? { links.first { $0.peer == peer } }
 }
 
 /// A member of the simulated cluster.
@@ -99,6 +110,8 @@ final class SimulatedMember {
     }
 
     let id: NodeID
+    let address: Address
+    var clusterID: UInt64 = 1
     /// The members in its configuration at the first start; empty for a joining member.
     let initialMembers: [Member]
     /// Whether it was added as a learner.
@@ -107,6 +120,16 @@ final class SimulatedMember {
     private(set) var backend = SimulatedBackend()
     var snapshots: [SimulatedSnapshot] = []
     var fate = Fate.alive
+    /// Its data after it has ended for good, unless that was lost.
+    var remains: Remains?
+    /// With managed membership: the members that it learned of when it was added.
+    var joined: [Member] = []
+    /// Whether the operator keeps it from starting.
+    var isHeldDown = false
+    /// Whether the operator has replaced or changed its data directory.
+    var isTampered = false
+    /// No write of its log completes before this time.
+    var stalledUntil: Nanoseconds = 0
     /// Counts starts. It identifies events of an earlier process.
     var run = 0
     var process: MemberProcess?
@@ -120,8 +143,9 @@ final class SimulatedMember {
     /// The log that it had durably before. Its acknowledgements may still be in flight, and they count.
     private(set) var lostLog: LogMirror?
 
-    init(id: NodeID, initialMembers: [Member], isLearner: Bool = false) {
+    init(id: NodeID, initialMembers: [Member], isLearner: Bool = false, address: Address? = nil) {
         self.id = id
+        self.address = address ?? id
         self.initialMembers = initialMembers
         self.isLearner = isLearner
     }
@@ -137,6 +161,14 @@ final class SimulatedMember {
         lostLog = mirror
         logBeforeDamage = nil
         mirror = LogMirror(snapshotIndex: 0, snapshotTerm: 0)
+    }
+
+    /// Gives an emptied member the contents of a volume.
+    func load(_ volume: Volume) {
+        disk = volume.disk.copy()
+        backend.state = volume.state
+        snapshots = volume.snapshots
+        mirror = volume.mirror
     }
 }
 

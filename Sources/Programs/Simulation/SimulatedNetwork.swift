@@ -1,6 +1,4 @@
-// The network between members. It decides whether and when a message arrives.
-
-import MoonraftRaftCore
+// The network between machines. It decides whether and when a message arrives.
 
 /// The state of all links. Each direction is a separate link.
 struct SimulatedNetwork {
@@ -14,8 +12,8 @@ struct SimulatedNetwork {
     }
 
     private struct Route: Hashable {
-        var from: NodeID
-        var to: NodeID
+        var from: Address
+        var to: Address
     }
 
     /// Only looked up, never iterated.
@@ -31,7 +29,7 @@ struct SimulatedNetwork {
     }
 
     /// When a message that is sent now arrives: never, once or twice.
-    mutating func arrivals(from: NodeID, to: NodeID, now: Nanoseconds) -> [Nanoseconds] {
+    mutating func arrivals(from: Address, to: Address, now: Nanoseconds) -> [Nanoseconds] {
         let route = Route(from: from, to: to)
         var link = links[route] ?? Link()
         defer { links[route] = link }
@@ -54,20 +52,20 @@ struct SimulatedNetwork {
             ? random.within(knobs.slowDelay) : random.within(knobs.delay)
     }
 
-    func isCut(from: NodeID, to: NodeID) -> Bool {
+    func isCut(from: Address, to: Address) -> Bool {
         (links[Route(from: from, to: to)]?.cuts ?? 0) > 0
     }
 
-    mutating func cut(from: NodeID, to: NodeID) { links[Route(from: from, to: to), default: Link()].cuts += 1 }
+    mutating func cut(from: Address, to: Address) { links[Route(from: from, to: to), default: Link()].cuts += 1 }
 
-    mutating func heal(from: NodeID, to: NodeID) {
+    mutating func heal(from: Address, to: Address) {
         let route = Route(from: from, to: to)
         guard var link = links[route], link.cuts > 0 else { return }
         link.cuts -= 1
         links[route] = link
     }
 
-    mutating func clog(from: NodeID, to: NodeID, until time: Nanoseconds) {
+    mutating func clog(from: Address, to: Address, until time: Nanoseconds) {
         links[Route(from: from, to: to), default: Link()].cloggedUntil = time
     }
 

@@ -2,7 +2,7 @@
 //
 // All events happen on one thread, one after the other, and every choice comes from the seed. The same seed
 // therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Pods
-// (managed membership), Run (the two phases and the result).
+// (managed membership), Mistakes (of the operator), Rules (what holds after them), Run (the two phases and the result).
 
 import MoonraftRaftCore
 import MoonraftReplica
@@ -17,9 +17,11 @@ enum SimulationEvent {
     /// `run` identifies the sender's process.
     case deliver(PeerMessage, run: Int)
     /// A process tries to connect to another member.
-    case sendHello(from: NodeID, run: Int, to: NodeID)
-    /// A process tries to restore a broken connection.
-    case connect(from: NodeID, run: Int, to: NodeID)
+    case dial(from: NodeID, run: Int, to: NodeID)
+    /// A process looks after its connections.
+    case tendLinks(NodeID, run: Int)
+    /// A process may ask the peers that its settings name.
+    case survey(NodeID, run: Int)
     case logDone(NodeID, run: Int)
     case backendDone(NodeID, run: Int)
     case snapshotArrives(SnapshotTransfer)
@@ -60,7 +62,14 @@ package final class Simulation {
 
     let seed: UInt64
     let knobs: Knobs
+    /// Nil if the operator makes no mistake.
+    let mistake: Mistake?
+    /// Holds the failure of the run.
     let checker = Checker()
+    /// The checker, as long as there must be a single history.
+    var strict: Checker?
+    var ledger = Ledger()
+    var marks = MarkCounts()
     var trace: Trace
 
     var now: Nanoseconds = 0
@@ -84,9 +93,9 @@ package final class Simulation {
     /// Whether the cluster has plugins in this run.
     let usesPlugins: Bool
     /// Whether some commands have requirements.
-    var usesRequirements: Bool { seed % 4 == 3 }
+    var usesRequirements: Bool { mistake == nil && seed % 4 == 3 }
     /// Whether scripts add writes, and timers run.
-    var usesScripts: Bool { seed % 4 == 2 }
+    var usesScripts: Bool { mistake == nil && seed % 4 == 2 }
     /// How many changes of users and roles the administrator has asked for.
     var changesMade = 0
 
@@ -104,6 +113,8 @@ package final class Simulation {
     // Faults.
     var isQuiet = false
     var breaksTransfers = false
+    /// Whether every snapshot transfer fails.
+    var holdsTransfers = false
     var faults: [FaultKind: Int] = [:]
     var eventsHandled = 0
     var snapshotsInstalled = 0
@@ -112,7 +123,12 @@ package final class Simulation {
     init(seed: UInt64, operations: Int, isTraced: Bool) {
         self.seed = seed
         var random = SimulationRandom(seed: seed)
-        knobs = Knobs(random: &random, operations: operations)
+        mistake = Mistake(seed: seed)
+        strict = checker
+        var knobs = Knobs(random: &random, operations: operations)
+        knobs.isManaged = seed % 7 == 6
+        mistake?.adapt(&knobs, random: &random)
+        self.knobs = knobs
         network = SimulatedNetwork(knobs: knobs, random: random.fork())
         hostRandom = random.fork()
         workRandom = random.fork()
@@ -120,19 +136,29 @@ package final class Simulation {
         authRandom = random.fork()
         pluginRandom = random.fork()
         scriptRandom = random.fork()
-        usesUsers = authRandom.chance(500)
-        usesPlugins = pluginRandom.chance(500)
+        usesUsers = authRandom.chance(mistake == nil ? 500 : 0)
+        usesPlugins = pluginRandom.chance(mistake == nil ? 500 : 0)
         trace = Trace(isOn: isTraced)
-        trace.write(0, "seed \(seed): \(knobs.summary)")
-        if seed % 7 == 6 {
+        trace.write(0, "seed \(seed): \(conditions)")
+        let size = mistake == .rollBackBeforeGrowth ? 1 : knobs.initialMembers
+        if mistake != nil { wantedSize = size }
+        if knobs.isManaged {
             pods = (0..<SimulatedPod.count).map { SimulatedPod(index: $0, size: wantedSize) }
             return
         }
-        let ids = (1...NodeID(knobs.initialMembers)).map { $0 }
+        let ids = (1...NodeID(size)).map { $0 }
         let initialMembers = ids.map { Self.describe($0) }
         members = ids.map { SimulatedMember(id: $0, initialMembers: initialMembers) }
-        nextMember = NodeID(knobs.initialMembers) + 1
+        nextMember = NodeID(size) + 1
     }
+
+    /// One line for the trace and for a failing seed.
+    var conditions: String { (mistake.map { "mistake=\($0) " } ?? "") + knobs.summary }
+
+    /// The time of day, in microseconds since 1970. A run begins in 2027.
+    var wallClockMicroseconds: UInt64 { 1_800_000_000_000_000 + now / microsecond }
+
+    func url(of address: Address) -> String { pods.isEmpty ? "http://m\(address)" : "http://p\(address - 1)" }
 
     static func describe(_ id: NodeID, isLearner: Bool = false) -> Member {
         Member(
@@ -167,8 +193,9 @@ package final class Simulation {
         case .turn(let id, let run): turn(id, run)
         case .wake(let id, let run): wake(id, run)
         case .deliver(let message, let run): deliver(message, run)
-        case .sendHello(let from, let run, let to): sendHello(from: from, run: run, to: to)
-        case .connect(let from, let run, let to): connect(from: from, run: run, to: to)
+        case .dial(let from, let run, let to): dial(from: from, run: run, to: to)
+        case .tendLinks(let id, let run): tendLinks(id, run)
+        case .survey(let id, let run): repeatSurvey(id, run)
         case .logDone(let id, let run): logDone(id, run)
         case .backendDone(let id, let run): backendDone(id, run)
         case .snapshotArrives(let transfer): snapshotArrives(transfer)
@@ -196,11 +223,11 @@ package final class Simulation {
     }
 
     func takeStateHash(_ member: SimulatedMember) {
-        guard let process = member.process, !member.backend.state.needsRepair, !process.replica.isRepairing else {
+        guard let strict, let process = member.process, !member.backend.state.needsRepair, !process.replica.isRepairing else {
             return
         }
         let machine = process.replica.machine
-        checker.stateHash(machine.stateHash(), at: machine.appliedIndex, of: member.id)
+        strict.stateHash(machine.stateHash(), at: machine.appliedIndex, of: member.id)
     }
 }
 

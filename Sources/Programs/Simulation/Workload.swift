@@ -20,7 +20,7 @@ extension Simulation {
         let leaders = candidates.filter { $0.process?.replica.role == .leader }
         let member =
             !leaders.isEmpty && workRandom.chance(350) ? workRandom.pick(leaders) : workRandom.pick(candidates)
-        issue(kind(member), client: client, to: member, by: nextUser())
+        issue(mistake == nil ? kind(member) : nextOperationOfLedger(), client: client, to: member, by: nextUser())
     }
 
     private func rest(_ client: Int?) {
@@ -136,12 +136,14 @@ extension Simulation {
         trace.note(now, 9, number)
         switch response {
         case .applied(let result, let index, let term):
-            checker.acknowledged(operation, result, index: index, term: term)
+            strict?.acknowledged(operation, result, index: index, term: term)
+            if mistake != nil, result.error == nil { checkWrite(operation, revision: result.revision, on: member) }
             noteLeases(operation, result)
             trace.write(now, "#\(number) applied at \(index), revision \(result.revision)")
             if result.error == .conflict, !isQuiet, scriptRandom.chance(700) { count(on: member) }
         case .readReady(let term):
-            checker.confirmed(operation, term: term, applied: process.replica.machine.appliedIndex)
+            checkRead(on: member, process)
+            strict?.confirmed(operation, term: term, applied: process.replica.machine.appliedIndex)
             return serve(operation, member, process)
         case .leaseRenewed(let seconds):
             if case .keepAlive(let lease) = operation.kind {
@@ -155,7 +157,7 @@ extension Simulation {
             }
         case .membershipChanged(let list): membershipChanged(operation, list)
         case .rejected(let error):
-            checker.rejected(operation, error)
+            strict?.rejected(operation, error)
             trace.write(now, "#\(number) rejected: \(error)")
         case .leaseKeys, .leaseAccess, .dryRun, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
             .committedToBackend, .defragmented:
@@ -194,7 +196,7 @@ extension Simulation {
         }
         switch outcome {
         case .success(let result):
-            checker.responded(
+            strict?.responded(
                 operation, key: key, isSerializable: isSerializable, asked: asked, response: writer.bytes,
                 revision: result.revision)
             trace.write(now, "#\(operation.number) read at \(result.revision)")
@@ -253,7 +255,7 @@ extension Simulation {
     }
 
     /// A new member. Its process starts at once and waits until it has been added.
-    private func newMember(isLearner: Bool) -> Member {
+    func newMember(isLearner: Bool) -> Member {
         let member = SimulatedMember(id: nextMember, initialMembers: [], isLearner: isLearner)
         nextMember += 1
         members.append(member)

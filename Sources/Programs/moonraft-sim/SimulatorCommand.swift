@@ -32,6 +32,10 @@ struct SimulatorCommand: ParsableCommand {
 
     @Flag(help: "Stop at the first seed that fails.")
     var stop = false
+    @Flag(help: "Skip the seeds in which the operator makes no mistake.")
+    var onlyMistakes = false
+    @Flag(help: "Fail if a rare branch was reached by no seed.")
+    var requireMarks = false
 
     static func main() {
         do {
@@ -68,11 +72,15 @@ struct SimulatorCommand: ParsableCommand {
         var operations = 0
         var faults = 0
         var events = 0
-        for seed in seeds {
+        var runs = 0
+        var marks = MarkCounts()
+        for seed in seeds where !onlyMistakes || Simulation.hasMistake(seed: seed) {
             free(lastWords)
             lastWords = strdup("seed \(seed) trapped; replay: \(replayCommand(seed))\n")
             let result = Simulation.run(
                 seed: seed, operations: min(self.operations, Self.maximumOperations), trace: trace)
+            runs += 1
+            marks.add(run: result.marks)
             operations += result.operations
             faults += result.faults
             events += result.events
@@ -92,11 +100,20 @@ struct SimulatorCommand: ParsableCommand {
                 if stop { break }
             }
         }
+        let areMarksReached = report(marks)
         let elapsed = max(1, milliseconds() - start)
         print(
-            "\(seeds.count) seeds, \(failed.count) failed; \(operations) operations under \(faults) faults, "
+            "\(runs) seeds, \(failed.count) failed; \(operations) operations under \(faults) faults, "
                 + "\(events) events in \(elapsed) ms: \(UInt64(operations) * 1_000 / elapsed) operations a second")
-        if !failed.isEmpty { throw ExitCode.failure }
+        if !failed.isEmpty || (requireMarks && !areMarksReached) { throw ExitCode.failure }
+    }
+
+    /// Prints how many seeds have reached each rare branch. Returns whether all were reached.
+    private func report(_ marks: MarkCounts) -> Bool {
+        let missing = Mark.allCases.filter { marks[$0] == 0 }
+        print("reached: " + Mark.allCases.filter { marks[$0] > 0 }.map { "\($0) \(marks[$0])" }.joined(separator: ", "))
+        if seeds != nil, !missing.isEmpty { print("never reached: " + missing.map { "\($0)" }.joined(separator: ", ")) }
+        return missing.isEmpty
     }
 
     private func replayCommand(_ seed: UInt64) -> String {

@@ -86,38 +86,15 @@ package enum ForceNewCluster {
         }
 
         let id = log.metadata.memberID
-        var own =
-            members.first { $0.id == id }
-            ?? Member(
-                id: id, name: options.name,
-                peerURLs: options.initialMembers.first { $0.name == options.name }?.peerURLs ?? [],
-                clientURLs: [])
-        own.name = options.name
-        own.isLearner = false
-        let known = ConfState(stored: meta.confState)?.members ?? []
-        let dropped = Set(members.map(\.id) + known).subtracting([id]).sorted()
-        if meta.appliedIndex == 0 {
-            meta.appliedIndex = bootstrap.snapshotIndex
-            meta.appliedTerm = bootstrap.snapshotTerm
-        }
-        meta.confState = ConfState(voters: [id]).encoded()
-        meta.forcedMembershipIndex = log.lastIndex
-        // A member that was alone already, and keeps its whole log, continues its history.
-        if !dropped.isEmpty || opened.loss != nil {
-            let time = wallClockNanoseconds() / 1_000
-            meta.history = meta.history.forced(at: log.lastIndex, id: .random(in: 1 ... .max), time: time)
-        }
+        let urls = options.initialMembers.first { $0.name == options.name }?.peerURLs ?? []
+        let forced = ForcedCluster(
+            meta, members: members, survivor: Member(id: id, name: options.name, peerURLs: urls, clientURLs: []),
+            lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: .random(in: 1 ... .max), time: wallClockNanoseconds() / 1_000)
         try backend.update { transaction throws(BackendError) in
-            for id in dropped {
-                try transaction.write(StoredState.noMember(id))
-                try transaction.write(StoredState.removedMember(id, isRemoved: true))
-            }
-            try transaction.write(StoredState.member(own))
-            try transaction.write(StoredState.removedMember(id, isRemoved: false))
-            for change in meta.changes { try transaction.write(change) }
+            for change in forced.changes { try transaction.write(change) }
         }
         return Outcome(
-            memberID: id, clusterID: log.metadata.clusterID, dropped: dropped,
+            memberID: id, clusterID: log.metadata.clusterID, dropped: forced.dropped,
             lastIndex: log.lastIndex, logLoss: opened.loss)
     }
 

@@ -60,11 +60,7 @@ package struct PeerIdentity: Sendable, Equatable {
     }
 
     /// Whether the two have different histories, or know different data directories for the same member.
-    func contradicts(_ other: PeerIdentity) -> Bool {
-        if let own = peerInfo.history, other.peerInfo.history?.agrees(with: own) == false { return true }
-        let known = other.peerInfo.incarnations[memberID] ?? peerInfo.incarnation
-        return known != peerInfo.incarnation || peerInfo.incarnations.conflict(with: other.peerInfo.incarnations) != nil
-    }
+    func contradicts(_ other: PeerIdentity) -> Bool { peerInfo.contradicts(other.peerInfo, as: memberID) }
 
     /// A description for messages: `member 8e9e05c52164694d (n1) at http://10.0.0.1:2380`. Strings from an unknown
     /// sender are shortened, and control characters are replaced.

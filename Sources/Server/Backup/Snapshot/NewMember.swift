@@ -1,5 +1,6 @@
 import MoonraftDisk
 import MoonraftRaftCore
+import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 
@@ -49,13 +50,7 @@ struct NewMember {
 
     private func writeState(to backend: Backend) throws(BackendError) {
         var meta = meta
-        meta.forcedMembershipIndex = 0
-        meta.history = history
-        meta.termStarts = TermStarts()
-        meta.origin = 0
-        meta.confState = ConfState(
-            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
-        ).encoded()
+        meta.begin(history, members: members)
         let changes =
             members.map(StoredState.member) + removedIDs.map { StoredState.removedMember($0, isRemoved: true) }
             + alarms.map(StoredState.alarm) + meta.changes

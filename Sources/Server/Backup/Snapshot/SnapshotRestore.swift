@@ -166,12 +166,7 @@ package struct SnapshotRestore {
         case .amount(0): return meta
         case .amount(let amount):
             meta.currentRevision = old.currentRevision.addingReportingOverflow(Int64(clamping: amount)).partialValue
-        case .clock where members.count == 1:
-            meta.currentRevision = RestoredRevision.after(old.currentRevision, at: wallClockNanoseconds() / 1_000)
-        case .clock:
-            // The members are restored at different times, and must all begin with the same revision.
-            meta.currentRevision = old.currentRevision.addingReportingOverflow(1).partialValue
-            meta.history.owesRevision = true
+        case .clock: meta.raiseRevisionByClock(memberCount: members.count, time: wallClockNanoseconds() / 1_000)
         }
         guard meta.currentRevision > old.currentRevision, meta.currentRevision < RestoredRevision.limit else {
             throw SnapshotError(

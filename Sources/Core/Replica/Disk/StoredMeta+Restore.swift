@@ -1,0 +1,26 @@
+// How a restore or an import changes bucket `meta` (Backup/Snapshot/SnapshotRestore.swift).
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension StoredMeta {
+    /// Raises the revision above all that were used (`RestoredRevision`), and marks everything below as compacted.
+    ///
+    /// - Parameter time: microseconds since 1970.
+    package mutating func raiseRevisionByClock(memberCount: Int, time: UInt64) {
+        // Several members are restored at different times, and must all begin with the same revision. Their leader raises it.
+        history.owesRevision = memberCount > 1
+        currentRevision = history.owesRevision ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
+        scheduledCompactRevision = currentRevision
+    }
+
+    /// Forgets what belongs to the old cluster.
+    package mutating func begin(_ history: HistoryIdentity, members: [Member]) {
+        self.history = history
+        forcedMembershipIndex = 0
+        termStarts = TermStarts()
+        origin = 0
+        confState = ConfState(voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id))
+            .encoded()
+    }
+}

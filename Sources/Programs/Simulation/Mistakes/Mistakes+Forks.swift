@@ -1,0 +1,60 @@
+// Restores and forced new clusters while the old cluster is still there.
+
+extension Simulation {
+    /// A backup is restored on the first machines, and the next one may be emptied. The others go on.
+    func restoreBesideCluster() {
+        let all = current
+        let backup = faultRandom.pick(all).backend.state
+        pass(timeouts: 0...8)
+        allowForks()
+        let count = pods.isEmpty ? faultRandom.within(1...all.count - 1) : 1
+        let group = Array(all.prefix(count + faultRandom.below(2)))
+        let partition = faultRandom.chance(400) ? separate(group) : nil
+        // A static restore names all members, or only the machines that it is run on.
+        let namesAll = pods.isEmpty && faultRandom.chance(500)
+        let machines = all.prefix(count).map(\.address)
+        release(restore(backup, on: machines, naming: namesAll ? all.map(\.address) : machines, keepsToken: namesAll))
+        if group.count > count { empty(group[count]) }
+        pass(timeouts: 5...30)
+        if let partition { endFault(partition) }
+        // The operator may settle the matter by stopping the old cluster.
+        guard faultRandom.chance(300) else { return }
+        pass(timeouts: 5...10)
+        for member in all.dropFirst(group.count) { wipe(member.address) }
+    }
+
+    /// The whole cluster is restored twice from one backup.
+    func restoreTwice() {
+        let backup = faultRandom.pick(current).backend.state
+        let all = current.map(\.address)
+        let machines = pods.isEmpty || faultRandom.chance(500) ? all : [1]
+        let keepsToken = pods.isEmpty && faultRandom.chance(500)
+        for _ in 0..<2 {
+            pass(timeouts: 1...5)
+            allowForks()
+            for address in all { wipe(address) }
+            release(restore(backup, on: machines, naming: machines, keepsToken: keepsToken))
+            awaitWrite(timeouts: 40)
+        }
+    }
+
+    /// The operator is cut off with a minority, believes the others lost, and forces a new cluster. They may run or be down.
+    func forceInPartition() {
+        let all = current.shuffled(using: &faultRandom)
+        let minority = Array(all.prefix(faultRandom.within(1...all.count / 2)))
+        let partition = separate(minority)
+        pass(timeouts: 0...6)
+        let stopped = faultRandom.chance(400) ? Array(all.suffix(all.count / 2 + 1)) : []
+        hold(stopped)
+        guard minority[0].fate == .alive else { return }
+        allowForks()
+        force(minority[0])
+        release(minority.prefix(1))
+        pass(timeouts: 3...20)
+        endFault(partition)
+        for member in stopped {
+            pass(timeouts: 0...8)
+            release([member])
+        }
+    }
+}

@@ -1,0 +1,52 @@
+// The second phase of a run whose history may have forked. The members need not become equal, because only an operator may
+// choose between two histories. But at most one history serves, it does serve if it can, and alarms report the rest.
+
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+
+extension Simulation {
+    /// A member remembers a rival for 10 s and surveys its peers every 3 s. The rest is for elections.
+    private var meetingTime: Nanoseconds { 15 * second + 10 * knobs.electionTimeout }
+
+    func settleAfterFork() {
+        pass(meetingTime)
+        let since = now
+        let hasSettled = wait(atMost: restLimit) {
+            checkOneHistoryServes()
+            return now > since + 5 * knobs.electionTimeout && (!canServe || ledger.lastSuccess > since && havePodsJoined)
+        }
+        checker.require(hasSettled, "a quorum of one history runs, but it does not recover: \(restReport)")
+        // Hashes are compared once a second, and an alarm takes a round trip.
+        pass(3 * second + 3 * knobs.electionTimeout)
+        checkOneHistoryServes()
+        checkWrongCopiesAreReported()
+        if let leader = servingLeader, let process = leader.process { checkLostWritesAreReported(by: leader, process) }
+    }
+
+    /// Whether a majority of some member's voters runs with that member's history, and no alarm forbids writes.
+    private var canServe: Bool {
+        !hasCorruptAlarm
+            && members.contains { member in
+                guard let process = member.process else { return false }
+                let voters = process.replica.raft.confState.voters
+                return voters.count { self.member($0)?.process.map { isOneHistory(process, $0) } == true } > voters.count / 2
+            }
+    }
+
+    private func isOneHistory(_ one: MemberProcess, _ other: MemberProcess) -> Bool {
+        let (own, theirs) = (one.replica.peerInfo, other.replica.peerInfo)
+        return one.clusterID == other.clusterID && !own.isWaiting && !theirs.isWaiting
+            && !own.contradicts(theirs, as: one.replica.raft.id) && !theirs.contradicts(own, as: other.replica.raft.id)
+            && !past(of: one).diverges(from: past(of: other))
+    }
+
+    /// Whether every wanted pod votes, unless its data belongs to another history or cluster.
+    private var havePodsJoined: Bool {
+        guard let leader = servingLeader?.process else { return pods.isEmpty }
+        return pods.prefix(wantedSize).allSatisfy { pod in
+            guard let process = pod.member?.process else { return pod.former.map { $0.clusterID != leader.clusterID } ?? false }
+            return leader.replica.raft.confState.isVoter(process.replica.raft.id) || !isOneHistory(leader, process)
+        }
+    }
+}
