@@ -100,7 +100,8 @@ struct PeerCheck {
         return Rival(
             id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
             isOfSameCluster: !hello.isOfOtherCluster, standing: standing, history: theirs.history,
-            isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now)
+            isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
+            isVoter: view.confState.isVoter(peer))
     }
 
     /// Whether this member obeys a rival that says that it was removed. A side that can work never does. And the word of a

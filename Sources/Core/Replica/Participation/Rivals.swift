@@ -25,6 +25,14 @@ struct Rival: Equatable {
     var history: HistorySummary?
     var isOlder: Bool
     var seenAt: UInt64
+    /// Whether its id is a voter of this member's membership.
+    var isVoter = false
+
+    /// Whether this member's side has the quorum that the rival would need. A deposed leader counts its voters for a while, and
+    /// can win a comparison. That concession must not stand, because the rival will never lead again.
+    fileprivate func isOutvoted(by own: Standing) -> Bool {
+        conflict == .entries && isVoter && own.hasLeader && !standing.hasLeader
+    }
 }
 
 /// The other histories that this member has met recently, and whether it may serve beside them.
@@ -63,7 +71,7 @@ struct Rivals {
     /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.
     mutating func decide(_ own: Standing, hasPeerConceded: Bool, now: UInt64) {
         all.removeAll { now > $0.seenAt &+ Self.lifetimeNanoseconds }
-        winner = all.first { own.loses(to: $0.standing, isRivalOlder: $0.isOlder) }
+        winner = all.first { !$0.isOutvoted(by: own) && own.loses(to: $0.standing, isRivalOlder: $0.isOlder) }
         concession = winner != nil ? .direct : hasPeerConceded ? .relayed : .none
         guard concession == .none, !own.hasLeader else { return }
         // Without a leader only serializable reads are left. Clients would take them for an earlier state of the history
