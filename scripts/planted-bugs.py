@@ -25,7 +25,7 @@ USUAL_SEEDS = 60
 
 BUG = re.compile(r"^### (\w+)\n(.*?)(?=^##|\Z)", re.M | re.S)
 EDIT = re.compile(r"^```diff\n--- (\S+)\n(.*?)^```$", re.M | re.S)
-SEEDS = re.compile(r"Seeds to try: (\d+)")
+SEEDS = re.compile(r"Seeds to try:\s+(\d+)(,\s+only\s+mistakes)?")
 
 # Every module with bugs gets this file. The module's code calls `planted`.
 SWITCH = """import Glibc
@@ -41,11 +41,11 @@ func planted(_ bug: PlantedBug) -> Bool { PlantedBug.active == bug }
 
 
 def read_bugs():
-    """The number of seeds to try for each bug, and all edits as (bug, file, lines to find, lines to put there)."""
+    """For each bug its number of seeds and whether only mistakes count, and all edits as (bug, file, lines to find, lines to put there)."""
     seeds, edits = {}, []
     for name, text in BUG.findall((ROOT / "docs/internals/planted-bugs.md").read_text()):
         number = SEEDS.search(text)
-        seeds[name] = int(number[1]) if number else USUAL_SEEDS
+        seeds[name] = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
         for path, lines in EDIT.findall(text):
             lines = lines.splitlines(keepends=True)
             old = "".join(line[1:] for line in lines if line[0] != "+")
@@ -101,13 +101,14 @@ def build():
     return shown.stdout.strip() + "/moonraft-sim"
 
 
-def find(program, name, seeds):
+def find(program, name, seeds, only_mistakes):
     """Returns whether the simulator found the bug, and prints where."""
     start = time.monotonic()
     # Without a backtrace, a trap ends the process at once.
     run = subprocess.run(
-        [program, "--seeds", "1..%d" % seeds, "--stop"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        errors="replace", env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
+        [program, "--seeds", "1..%d" % seeds, "--stop"] + ["--only-mistakes"] * only_mistakes,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+        env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
     reason = re.search(r"^.*Fatal error.*$|^seed \d+ FAILED.*$", run.stdout, re.M)
     seed = re.search(r"^seed (\d+) (?:FAILED|trapped)", run.stdout, re.M)
     found = run.returncode != 0
@@ -128,7 +129,7 @@ def main(arguments):
     program = build()
     names = arguments or list(seeds)
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        found = sum(pool.map(lambda name: find(program, name, seeds[name]), names))
+        found = sum(pool.map(lambda name: find(program, name, *seeds[name]), names))
     print("%d planted bugs, %d not found" % (len(names), len(names) - found))
     return 0 if found == len(names) else 1
 

@@ -32,7 +32,7 @@ build() {
 # Hash tables differ between processes. The same seeds must still give the same runs.
 simulate() {
     local first second
-    bin/moonraft-sim --seeds "$1" --operations 250 || return 1
+    bin/moonraft-sim --seeds "$@" --operations 250 || return 1
     first="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     second="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     [ "$first" = "$second" ] || { echo "the same seeds gave different traces in another process"; return 1; }
@@ -53,7 +53,7 @@ if [ "${1:-}" = --long ]; then
     build || exit 1
     stage "instructions and allocations" costs
     stage soak scripts/torture.sh soak
-    stage simulation simulate 2000
+    stage simulation simulate 2000 --require-marks
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600
     E2E_TARGET=etcd stage "the library under faults of etcd" scripts/test-library.sh --faults 600

@@ -174,7 +174,7 @@ extension Simulation {
         let victim = faultRandom.pick(running)
         guard victim.backend.state.appliedIndex > 0, victim.process?.membership.load() != nil else { return }
         stop(victim, losesPower: faultRandom.chance(knobs.powerLossPerMille))
-        victim.backend.state = .lost
+        victim.loseDatabase()
         trace.write(now, "m\(victim.id) has lost its database")
     }
 

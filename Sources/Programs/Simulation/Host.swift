@@ -15,7 +15,7 @@ extension Simulation {
         member.run += 1
         let clockOffset = hostRandom.within(0...1_000 * second)
         // The node may also keep a file with damaged records, but that is the same as damage directly after the start.
-        if !member.backend.state.damaged.isEmpty { member.backend.state = .lost }
+        if !member.backend.state.damaged.isEmpty { member.loseDatabase() }
         let machine = StateMachine(
             store: MVCCStore(configuration: storeConfiguration),
             reader: BackendStateRecordReader(member.backend), configuration: machineConfiguration)

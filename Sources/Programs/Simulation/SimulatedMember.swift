@@ -163,6 +163,12 @@ final class SimulatedMember {
         mirror = LogMirror(snapshotIndex: 0, snapshotTerm: 0)
     }
 
+    /// Replaces the database by an empty one. The file of an installed snapshot has become the database, and is lost with it.
+    func loseDatabase() {
+        snapshots.removeAll { $0.metadata.index <= backend.state.appliedIndex }
+        backend.state = .lost
+    }
+
     /// Gives an emptied member the contents of a volume.
     func load(_ volume: Volume) {
         disk = volume.disk.copy()

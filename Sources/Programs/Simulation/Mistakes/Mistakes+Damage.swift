@@ -22,7 +22,7 @@ extension Simulation {
         awaitWrite()
         falsify(all[1])
         hold([all[2]])
-        all[2].backend.state = .lost
+        all[2].loseDatabase()
         release(all.dropFirst())
         wait { all[2].backend.state.wrongRecord != nil }
         release(all.prefix(1))

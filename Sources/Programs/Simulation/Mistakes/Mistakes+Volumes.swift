@@ -61,6 +61,12 @@ extension Simulation {
         let all = current.shuffled(using: &faultRandom)
         attach(Volume(of: all[0]), to: all[1])
         release([all[1]])
+        // A pod sets the copy aside. Nothing says what it holds, so it must also survive the next one.
+        guard !pods.isEmpty, awaitCluster(of: wantedSize), let again = pod(at: all[1].address)?.member else { return }
+        let kept = pod(of: again)?.setAside ?? []
+        attach(Volume(of: all[0]), to: again)
+        pod(of: again)?.setAside = kept
+        release([again])
     }
 
     /// Any number of members but one lose their volumes. If that was a majority, the operator may force a survivor.

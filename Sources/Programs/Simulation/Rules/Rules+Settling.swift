@@ -28,9 +28,21 @@ extension Simulation {
     private var canServe: Bool {
         !hasCorruptAlarm
             && members.contains { member in
-                guard let process = member.process else { return false }
+                guard let process = member.process, !hasConcededToFork(process) else { return false }
                 let voters = process.replica.raft.confState.voters
                 return voters.count { self.member($0)?.process.map { isOneHistory(process, $0) } == true } > voters.count / 2
+            }
+    }
+
+    /// A concession to a restored or forced cluster, or from one, stands as long as a member of the winner runs. It stands even
+    /// if the winner loses its quorum, because clients would otherwise move back and forth.
+    private func hasConcededToFork(_ process: MemberProcess) -> Bool {
+        let replica = process.replica
+        return replica.serving == .otherHistory
+            && members.compactMap(\.process).contains { other in
+                other.replica.serving != .otherHistory
+                    && (!other.replica.machine.history.isSame(as: replica.machine.history)
+                        || !replica.raft.confState.isVoter(other.replica.raft.id))
             }
     }
 
