@@ -48,7 +48,11 @@ extension RaftCore {
             // do not know it (thesis 4.2.3). An election requested by the leader itself is allowed.
             if isInContactWithLeader, !request.isTransfer { return false }
             // A pre-vote request changes nothing here.
-            if !request.isPreVote { becomeFollower(term: message.term, leader: nil) }
+            if request.isPreVote { break }
+            // A halted member waits longer than the others. A candidate that cannot win must not restart that wait.
+            let elapsed = electionElapsed
+            becomeFollower(term: message.term, leader: nil)
+            if isHalted { electionElapsed = elapsed }
         case .voteResponse(let response) where response.isPreVote && response.isGranted:
             // The vote was granted for the next term, which this member has not started yet.
             return role == .preCandidate && message.term == term + 1
