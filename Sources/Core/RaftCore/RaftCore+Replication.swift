@@ -150,7 +150,11 @@ extension RaftCore {
         if request.previousIndex < commitIndex {
             // This is an old message. Committed entries must match those of every leader.
             for entry in request.entries { try checkAgreesWithCommitted(index: entry.index, term: entry.term) }
-            return respond(.accepted(match: commitIndex), to: leader)
+            // After a majority has lost entries, a new leader may commit others in their place. Until it has committed as far as
+            // this member, acknowledge only the entries that were compared.
+            let isUnproven = request.commit < commitIndex && log.term(at: commitIndex) != term
+            let compared = max(request.previousIndex + UInt64(request.entries.count), log.snapshotIndex)
+            return respond(.accepted(match: isUnproven ? min(compared, commitIndex) : commitIndex), to: leader)
         }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
             // Committed entries match every leader's log, so there is no need to look below the commit index.
