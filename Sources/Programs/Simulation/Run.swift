@@ -93,9 +93,12 @@ extension Simulation {
     private func writeAgain(limit: Nanoseconds) {
         for member in voters {
             let before = checker.writesAcknowledged
+            var nextAttempt = now
             while checker.writesAcknowledged == before {
-                if active.isEmpty {
+                // If the log keeps no entries, each attempt during a snapshot makes another snapshot necessary.
+                if active.isEmpty, now >= nextAttempt {
                     issue(.put(key: Array("last".utf8), value: [1], lease: 0), client: nil, to: member, by: "root")
+                    nextAttempt = now + 2 * second
                 }
                 guard step() else { return }
                 if now > limit { return checker.fail("member \(member.id) accepts no write: \(restReport)") }

@@ -6,6 +6,9 @@ import MoonraftReplica
 extension Simulation {
     /// Two of five files have a smaller size, while two other members are down. The cluster must keep its voters.
     func setWrongSizes() {
+        // A late request to join would make the leader replace a member that is down.
+        pass(timeouts: 16...16)
+        guard awaitCluster(of: 5) else { return }
         let all = current
         let size = faultRandom.within(1...2)
         for pod in pods.prefix(2) { pod.wrongSize = size }
