@@ -154,7 +154,9 @@ extension Replica {
 
     private var currentAdvice: String? {
         if !participation.mayServe { return participation.concession(view) }
-        guard hasLostQuorum, stopDeadline == nil else { return nil }
+        if let awaited = participation.overdueMembers { return view.waiting(for: awaited) }
+        // A member without data is no survivor, and one that stops needs no quorum.
+        guard hasLostQuorum, !holdsNothing, stopDeadline == nil else { return nil }
         return view.lostQuorum(missing: raft.confState.voters.filter { !isConnected($0) })
     }
 
@@ -162,7 +164,8 @@ extension Replica {
         guard text != advice else { return }
         advice = text
         effects.isAdviceChanged = true
-        if let text { effects.logEvents.append(.note(participation.mayServe ? .warning : .error, text)) }
+        // The wait has a warning of its own.
+        if let text, !participation.isWaiting { effects.logEvents.append(.note(participation.mayServe ? .warning : .error, text)) }
     }
 
     /// Runs at each tick of a leader.

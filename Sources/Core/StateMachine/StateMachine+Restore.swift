@@ -90,10 +90,11 @@ extension StateMachine {
         confState = meta.confState
         forcedMembershipIndex = meta.forcedMembershipIndex
         history = meta.history
-        termStarts = meta.termStarts
+        // A restore by release 0.5 begins a new log, but keeps the term starts of the old one.
+        if meta.termStarts.precede(index: appliedIndex, term: appliedTerm) { termStarts = meta.termStarts }
         origin = meta.origin
         persistence.frozenHistory = history
-        persistence.frozenTermStarts = termStarts
+        persistence.frozenTermStarts = meta.termStarts
         persistence.frozenOrigin = origin
         try read(.lease) { _, value in
             guard let record = try? LeaseRecord(value) else { return false }

@@ -20,7 +20,10 @@ final class PeerSurvey {
     init(_ node: Node, _ settings: NodeConfiguration, tls: PeerTLS, loop: any EventLoop) {
         self.node = node
         requester = JoinRequester(PeerConfiguration(settings, tls), loop: loop)
-        identity = PeerWiring.identity(settings)
+        var identity = PeerWiring.identity(settings)
+        // A waiting process knows no hosts. In a join request without an id, this member's own certificate is enough.
+        identity.asksToJoin = settings.cluster.isManaged
+        self.identity = identity
     }
 
     /// Asks before a sole voter elects itself. Waits for `peers.dial-timeout` at most; a silent peer is no obstacle.

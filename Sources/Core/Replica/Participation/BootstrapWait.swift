@@ -23,7 +23,8 @@ struct BootstrapWait {
     private var hasMetCluster: Bool
     /// An awaited member that takes part in another cluster.
     private var stranger: NodeID?
-    private var isReported = false
+    /// Whether the operator has been told of the wait.
+    private(set) var isReported = false
     private let configuration: ReplicaConfiguration
 
     init(for awaited: [NodeID], hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: UInt64) {

@@ -16,7 +16,14 @@ extension MemberView {
 
     /// The final message of a member whose data directory does not belong to its id.
     func lostDirectory(reportedBy peer: NodeID) -> String {
-        """
+        if history?.identity.cause == .restore {
+            return """
+                \(describe(peer)) knows another data directory for \(describe(id)): this one was restored beside the running \
+                cluster. To restore the cluster, stop all old members first. To replace only this member, run \
+                `\(replacement(of: id))`, empty this data directory and start with --initial-cluster-state=existing
+                """
+        }
+        return """
         \(describe(peer)) knows another data directory for \(describe(id)), and this one is empty. The writes that \
         this member had acknowledged are lost with the other directory, so it must not vote again with this id. If its \
         disk was lost, run `\(replacement(of: id))`, empty this data directory and start with \
@@ -75,15 +82,25 @@ extension MemberView {
         let cause = winner.map(conflict) ?? "another member of this cluster has met another history of it"
         return """
             \(cause). Only one history may serve clients, and that is the other one. This member keeps its data, up to \
-            entry \(history?.appliedIndex ?? 0), and may have the only copy of some writes. To keep the data of the others, \
-            move this data directory away. To keep the data of this member, stop the others. See "Two histories" in \
-            \(Self.mistakesPage)
+            entry \(history?.appliedIndex ?? 0), and may have the only copy of some writes. Decide which side to keep; see \
+            "Two histories" in \(Self.mistakesPage)
             """
+    }
+
+    /// The way out for a voter without data that waits for the Hello of other members.
+    func waiting(for awaited: [NodeID]) -> String {
+        let names = awaited.map(describe).joined(separator: ", ")
+        return history?.identity.cause == .restore
+            ? "this restored member waits for \(names). Stop all members of the old cluster, and restore the same backup on each"
+            : "this member is new, and waits for \(names). They may have the data; start them, or \(Self.lostDiskAdvice)"
     }
 
     /// The way out for a member that reaches too few voters.
     func lostQuorum(missing: [NodeID]) -> String {
         let voters = confState.voters.count
+        if history?.identity.cause == .etcdImport, history?.identity.isPending == true {
+            return "this member has no quorum yet: switch \(missing.map(describe).joined(separator: " or ")) from etcd to Moonraft too"
+        }
         var text = "this member has no quorum: start or connect \(missing.map(describe).joined(separator: ", "))"
         guard let wanted else {
             return text

@@ -38,6 +38,9 @@ struct Participation {
     var mayServe: Bool { rivals.mayServe }
     var hasRivals: Bool { !rivals.all.isEmpty }
 
+    /// The members for which this new voter has been waiting for a while; nil if there are none.
+    var overdueMembers: [NodeID]? { wait?.isReported == true ? wait?.awaited : nil }
+
     /// The last Hello of a peer; nil if there was none.
     func info(of peer: NodeID) -> PeerInfo? { reported[peer] }
 

@@ -38,6 +38,9 @@ package struct TermStarts: Equatable, Sendable {
         starts.flatMap { [($0.index &- 1, $0.previousTerm), ($0.index, $0.term)] }
     }
 
+    /// Whether all of them can be in a log that ends with this entry.
+    func precede(index: UInt64, term: UInt64) -> Bool { starts.allSatisfy { $0.index <= index && $0.term <= term } }
+
     /// Whether the two begin a term with different entries.
     func differs(from other: TermStarts) -> Bool {
         starts.contains { own in other.starts.contains { $0.term == own.term && $0 != own } }

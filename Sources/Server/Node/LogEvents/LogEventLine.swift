@@ -398,7 +398,8 @@ package struct LogEventLine: Sendable {
         case .noSpace:
             "writes are rejected: compact, or raise storage.quota, then run moonctl alarm disarm"
         case .corrupt:
-            "writes are rejected, because the members' data differ: replace this member, then run moonctl alarm disarm"
+            "writes are rejected, because the members' data differ. This member may be the one that is right: see "
+                + "\"The members differ\" in docs/operating/after-a-mistake.md"
         case .otherHistory:
             "this member has writes that the cluster lacks, and may have their only copy. The cluster goes on without it. "
                 + "See \"Two histories\" in docs/operating/after-a-mistake.md, then run moonctl alarm disarm"
