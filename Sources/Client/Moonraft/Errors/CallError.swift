@@ -130,7 +130,7 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         return error
     }
 
-    private func publicCode(isWrite: Bool) -> MoonraftError.Code {
+    package func publicCode(isWrite: Bool) -> MoonraftError.Code {
         if origin == .closed { return .closed }
         if origin == .tls { return .tls }
         if kind == .interrupted, isWrite { return .outcomeUnknown }

@@ -21,16 +21,20 @@ struct CommandError: Error, Sendable {
     let message: String?
     /// Another line that says what to do.
     var hint: String?
+    /// The library's code for a call that has failed.
+    var cause: MoonraftError.Code?
 
-    init(_ code: ExitStatus, _ message: String?, hint: String? = nil) {
+    init(_ code: ExitStatus, _ message: String?, hint: String? = nil, cause: MoonraftError.Code? = nil) {
         self.code = code
         self.message = message
         self.hint = hint
+        self.cause = cause
     }
 
     init(_ error: CallError, of method: Method) {
         self.init(
             .error, error.clientText, hint: error.kind == .interrupted && method.effect == .write ? Self.inDoubt : nil)
+        cause = error.publicCode(isWrite: method.effect == .write)
         if error.origin == .tls { hint = "The flags for TLS are --cacert, --cert and --key." }
     }
 

@@ -81,7 +81,7 @@ struct PutCommand: ClientCommand {
             let request = Moonraftpb_HistoryRequest.with {
                 ($0.key, $0.before, $0.limit) = (Data(key.bytes), revision &+ 1, 1)
             }
-            guard error.message?.contains("compacted") == true,
+            guard error.cause == .compacted,
                 let history: Moonraftpb_HistoryResponse = try? await session.call(.history, request),
                 !history.versions.isEmpty
             else { throw error }
