@@ -100,6 +100,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
         var restore = SnapshotRestore(path, options)
         restore.revisionBump = bump
         restore.skipsDigest = skipHashCheck
+        restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
         let revision = outcome.revisionBump > 0 ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(

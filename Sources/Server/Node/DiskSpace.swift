@@ -22,7 +22,8 @@ package enum DiskSpace {
         if free < needed { throw Missing(directory: directory, free: free, needed: needed) }
     }
 
-    private static func freeBytes(_ directory: String) -> UInt64 {
+    /// The maximum if it is unknown.
+    package static func freeBytes(_ directory: String) -> UInt64 {
         var statistics = statvfs()
         guard statvfs(directory, &statistics) == 0 else { return .max }
         let (bytes, overflow) = UInt64(statistics.f_bavail).multipliedReportingOverflow(

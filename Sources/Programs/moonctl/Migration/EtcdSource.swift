@@ -35,9 +35,8 @@ final class EtcdSource {
     }
 
     /// Servers also serve this during an import.
-    func clusterID() async throws(CallError) -> UInt64 {
-        let response: Etcdserverpb_StatusResponse = try await call(.status, Etcdserverpb_StatusRequest())
-        return response.header.clusterID
+    func status() async throws(CallError) -> Etcdserverpb_StatusResponse {
+        try await call(.status, Etcdserverpb_StatusRequest())
     }
 
     func keyCount() async throws(CallError) -> Int64 {
@@ -57,7 +56,7 @@ final class EtcdSource {
             let _: Etcdserverpb_RangeResponse = try await call(.range, request)
             return false
         } catch {
-            if error.message == ApplyError.compacted.message { return true }
+            if error.publicCode(isWrite: false) == .compacted { return true }
             throw error
         }
     }

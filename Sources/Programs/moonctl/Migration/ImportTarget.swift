@@ -2,6 +2,7 @@ import Moonraft
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStateMachine
+import MoonraftWire
 import NIOCore
 
 /// The Moonraft cluster into which data is imported.
@@ -99,6 +100,12 @@ final class ImportTarget {
 
     /// Opens the cluster to its clients.
     func finish() async throws(CallError) { try await send(step(.finish)) }
+
+    /// The quota of the member that responds, in bytes; nil for none.
+    func quota() async throws(CallError) -> UInt64? {
+        let bytes = try await EtcdSource(client).status().dbSizeQuota
+        return bytes > 0 ? UInt64(bytes) : nil
+    }
 
     /// The hash of all keys, and the compaction that it depends on.
     func hash(at revision: Int64) async throws(CallError) -> (hash: UInt32, compactRevision: Int64) {

@@ -1,9 +1,11 @@
 import AsyncAlgorithms
 import Moonraft
+import MoonraftBolt
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftProgress
 import MoonraftStateMachine
+import MoonraftWire
 import NIOCore
 import NIOPosix
 
@@ -78,7 +80,7 @@ final class Migration {
 
     /// Clusters with equal addresses and tokens have the same id, so the source must also not be an etcd.
     private func isSame(_ source: UInt64) async throws -> Bool {
-        guard try await EtcdSource(to.channel).clusterID() == source else { return false }
+        guard try await EtcdSource(to.channel).status().header.clusterID == source else { return false }
         do throws(CallError) {
             try await ImportTarget(from.channel, source: source).ask()
         } catch {
@@ -119,6 +121,7 @@ final class Migration {
         var pace = Pace(bytesPerSecond: bytesPerSecond)
         let snapshot = try await SourceSnapshot.fetch(from, pace)
         let summary = try snapshot.summary()
+        try await checkQuota(for: snapshot, target)
         try await send(summary.accounts, target)
         let begin = target.last
         if begin.main > 1, begin.main < summary.compactRevision {
@@ -146,6 +149,13 @@ final class Migration {
         if summary.compactRevision > 0 { try await target.compact(to: summary.compactRevision) }
         try await prove(hash, summary, newest, target)
         return summary.accounts
+    }
+
+    /// Otherwise the new cluster could fill up during the copy, or reject the first writes after the cut-over.
+    private func checkQuota(for snapshot: SourceSnapshot, _ target: ImportTarget) async throws {
+        guard let quota = try await target.quota() else { return }
+        let size = try await NIOThreadPool.singleton.runIfActive { try snapshot.importSize() }
+        if let shortage = size.shortage(ofQuota: quota) { throw Stop(shortage) }
     }
 
     /// Passes on each full batch of the records after `begin`.

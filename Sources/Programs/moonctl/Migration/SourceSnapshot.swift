@@ -89,6 +89,13 @@ final class SourceSnapshot: ByteSource, Sendable {
         return summary
     }
 
+    /// Reads all records.
+    func importSize() throws(BackendFileError) -> ImportSize {
+        var size = ImportSize(etcdBytes: byteCount)
+        try forEachRecord { _, key, value in size.add(keyBytes: key.count, valueBytes: value.count) }
+        return size
+    }
+
     /// Calls `body` with all records in ascending order.
     func forEachRecord(
         _ body: (RevisionKey, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileError)

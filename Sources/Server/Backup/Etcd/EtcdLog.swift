@@ -15,6 +15,7 @@ import CMoonraftSupport
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftKVCodec
+import MoonraftStateMachine
 import MoonraftStorage
 
 /// The entries after an index, and the state of the member at the end of the log.
@@ -37,19 +38,25 @@ struct EtcdLog {
     /// The term of the last entry that is in the database; 0 if the log no longer has it.
     private(set) var appliedTerm: UInt64 = 0
     private(set) var entries: [Entry] = []
-    /// Also those that are in the database, and those that etcd has rejected or overwritten.
-    private(set) var membershipChanges: [Entry] = []
+    /// The entries that change or describe a member, also those that are in the database.
+    private(set) var memberEntries: [Entry] = []
 
     /// Whether etcd has never served from this directory. Its first election begins term 2.
-    var isUnused: Bool { hardState.term <= 1 && applied <= membershipChanges.count }
+    var isUnused: Bool { hardState.term <= 1 && applied <= memberEntries.count(where: { !$0.isCommand }) }
+
+    /// Whether no entry is missing between this index and the end of the log.
+    func isComplete(after index: UInt64) -> Bool { gapEnd <= index }
 
     private let applied: UInt64
+    private var lastIndex: UInt64 = 0
+    /// The last index whose entry was not read; 0 for none.
+    private var gapEnd: UInt64 = 0
     private var byteCount = 0
     private var checksum: UInt32 = 0
 
     /// - Parameters:
     ///   - applied: the last entry that is in the database.
-    ///   - earliest: where `membershipChanges` must begin; nil if they and `appliedTerm` are not needed.
+    ///   - earliest: where `memberEntries` must begin; nil if they and `appliedTerm` are not needed.
     init(in directory: String, after applied: UInt64, earliest: UInt64? = nil) throws {
         self.applied = applied
         let disk = PosixDisk()
@@ -165,6 +172,10 @@ struct EtcdLog {
                     \(applied). Start this etcd once and stop it, then try again
                     """)
             }
+            if index > lastIndex {
+                gapEnd = index
+                lastIndex = index
+            }
             if index == applied { appliedTerm = fields[2] ?? 0 }
         default: break
         }
@@ -196,7 +207,10 @@ struct EtcdLog {
             default: try reader.skip(tag)
             }
         }
-        if !entry.isCommand { membershipChanges.append(entry) }
+        if entry.index &- 1 > lastIndex { gapEnd = entry.index &- 1 }
+        lastIndex = entry.index
+        while let last = memberEntries.last, last.index >= entry.index { memberEntries.removeLast() }
+        if !entry.isCommand || Member.published(inEtcd: entry.data) != nil { memberEntries.append(entry) }
         guard entry.index > applied else {
             appliedTerm = entry.index == applied ? entry.term : 0
             (entries, byteCount) = ([], 0)

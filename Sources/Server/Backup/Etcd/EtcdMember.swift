@@ -13,32 +13,38 @@ extension NewMember {
         this one instead (moonctl member replace)
         """
 
-    /// - Parameter report: of the database that `state` comes from.
-    init(_ state: EtcdState, _ log: EtcdLog, _ report: SnapshotReport) throws {
-        guard state.members.contains(where: { $0.id == log.memberID }) else {
-            let id = String(log.memberID, radix: 16)
-            throw SnapshotError(
-                state.removedIDs.contains(log.memberID)
-                    ? "member \(id) has been removed from its cluster"
-                    : "the database of etcd does not list its own member, \(id). \(Self.restart)")
-        }
+    /// - Parameters:
+    ///   - membership: after the last entry that is in the database.
+    ///   - report: of the database that `state` comes from.
+    init(_ state: EtcdState, _ membership: EtcdMembership, _ log: EtcdLog, _ report: SnapshotReport) throws {
+        var membership = membership
         var meta = report.meta
-        if log.appliedTerm == 0, log.hardState.commit < meta.appliedIndex, state.members.count > 1 {
+        if log.appliedTerm == 0, log.hardState.commit < meta.appliedIndex, membership.members.count > 1 {
             throw SnapshotError("the log of etcd ends before its database, so this member may have lost its vote")
         }
         if log.appliedTerm != 0 { meta.appliedTerm = log.appliedTerm }
-        // etcd 3.4 does not count entries as applied that change no key.
+        // The database often lacks the last entries that change no key.
         var later = log.entries[...]
-        while let entry = later.first, entry.index <= log.hardState.commit, try state.contains(entry) {
+        while let entry = later.first, entry.index <= log.hardState.commit {
+            guard try !entry.isCommand || EtcdCommands.command(entry.data) == nil, try membership.apply(entry) else {
+                break
+            }
             (meta.appliedIndex, meta.appliedTerm) = (entry.index, entry.term)
             later.removeFirst()
+        }
+        guard membership.members.contains(where: { $0.id == log.memberID }) else {
+            let id = String(log.memberID, radix: 16)
+            throw SnapshotError(
+                membership.removedIDs.contains(log.memberID)
+                    ? "member \(id) has been removed from its cluster"
+                    : "etcd does not list its own member, \(id). \(Self.restart)")
         }
         guard meta.appliedIndex > 0, meta.appliedTerm > 0 else {
             throw SnapshotError("the log of etcd lacks entry \(meta.appliedIndex). \(Self.restart)")
         }
         self.init(
-            clusterID: log.clusterID, memberID: log.memberID, meta: meta, members: state.members,
-            removedIDs: state.removedIDs, alarms: report.alarms)
+            clusterID: log.clusterID, memberID: log.memberID, meta: meta, members: membership.members,
+            removedIDs: membership.removedIDs, alarms: report.alarms)
         var hasAuthChange = false
         for entry in later {
             guard entry.index - 1 == lastIndex, entry.term >= lastTerm else {
@@ -47,12 +53,16 @@ extension NewMember {
             guard entry.isCommand else {
                 throw SnapshotError("the log of etcd has a change of members that its database lacks. \(Self.restart)")
             }
+            if let published = Member.published(inEtcd: entry.data) {
+                entries.append((entry.term, Command.memberUpdate(published)))
+                continue
+            }
             let command = try EtcdCommands.command(entry.data, authRevision: state.authRevision) ?? []
             entries.append((entry.term, command))
             guard let kind = command.withUnsafeBytes({ try? Command.parse($0).kind }) else { continue }
             // Other members may have this entry in their databases, so it must have the effect that it had there. But etcd
             // rejects a write that races a change of users, and we check it again.
-            if hasAuthChange, kind.requiredPermission == .keys, state.authRevision != 0, state.members.count > 1 {
+            if hasAuthChange, kind.requiredPermission == .keys, state.authRevision != 0, members.count > 1 {
                 throw SnapshotError("the log of etcd has a change of users that its database lacks. \(Self.restart)")
             }
             hasAuthChange = hasAuthChange || kind.rawValue >= Command.Kind.authEnable.rawValue
@@ -60,19 +70,5 @@ extension NewMember {
         hardState = log.hardState
         if hardState.term < lastTerm { (hardState.term, hardState.vote) = (lastTerm, 0) }
         hardState.commit = min(max(hardState.commit, meta.appliedIndex), lastIndex)
-    }
-}
-
-extension EtcdState {
-    /// Whether the entry would change nothing in this state.
-    fileprivate func contains(_ entry: EtcdLog.Entry) throws -> Bool {
-        if entry.isCommand { return try EtcdCommands.command(entry.data) == nil }
-        let change = try EtcdConfChange(entry.data)
-        guard let member = members.first(where: { $0.id == change.id }) else { return removedIDs.contains(change.id) }
-        switch change.kind {
-        case .addVoter: return !member.isLearner
-        case .remove: return false
-        case .update, .addLearner: return true
-        }
     }
 }

@@ -7,10 +7,12 @@ import MoonraftText
 /// The small buckets of an etcd database: what its member knew about the cluster after the last applied entry.
 struct EtcdState {
     private(set) var meta = StoredMeta()
-    /// Without client URLs: each member publishes its own again.
-    private(set) var members: [Member] = []
-    private(set) var removedIDs: [UInt64] = []
+    private(set) var stored = EtcdMembership.Stored()
     private(set) var clusterVersion = ""
+    /// Whether etcd itself reads its members from the database. It does since 3.6.
+    var hasReliableMembers: Bool {
+        !clusterVersion.split(separator: ".").compactMap { Int($0) }.lexicographicallyPrecedes([3, 6])
+    }
     /// 0 while authentication is disabled.
     var authRevision: UInt64 { isAuthEnabled ? storedAuthRevision : 0 }
 
@@ -33,35 +35,10 @@ struct EtcdState {
         }
     }
 
-    /// Up to 3.5, etcd does not read its members from the database. So a restore by 3.4 leaves the members of the old
-    /// cluster there, and the new ones are only in the log.
-    ///
-    /// - Parameter known: the members at the newest Raft snapshot; nil without one.
-    mutating func correctMembers(_ log: EtcdLog, known: Set<UInt64>?) throws {
-        if log.isUnused { (members, removedIDs) = ([], []) }
-        let changes = try log.membershipChanges.map { (term: $0.term, change: try EtcdConfChange($0.data)) }
-        // Term 1 has only the initial members.
-        for (term, change) in changes where term == 1 && !removedIDs.contains(change.id) {
-            guard !members.contains(where: { $0.id == change.id }),
-                let member = change.context.withUnsafeBytes({ Self.member(change.id, json: $0) })
-            else { continue }
-            members.append(member)
-        }
-        if let known {
-            members.removeAll { member in !known.contains(member.id) && !changes.contains { $0.change.id == member.id }
-            }
-        }
-        removedIDs.removeAll { [members] id in members.contains { $0.id == id } }
-    }
-
-    /// The id in the JSON text is not used, because it is too long for a double.
-    private static func member(_ id: UInt64, json text: UnsafeRawBufferPointer) -> Member? {
-        guard id != 0, let json = try? JSONValue.parse([UInt8](text)),
-            let urls = json["peerURLs"]?.items?.compactMap(\.string)
-        else { return nil }
-        var member = Member(id: id, name: json["name"]?.string ?? "", peerURLs: urls, clientURLs: [])
-        if case .boolean(true)? = json["isLearner"] { member.isLearner = true }
-        return member
+    /// The voters in raftpb.ConfState as JSON. A JSON reader would round the ids.
+    private static func voters(in confState: String) -> [UInt64] {
+        let list = confState.split(separator: "]").first { $0.hasPrefix(#"{"voters":["#) } ?? ""
+        return list.split { !$0.isNumber }.compactMap { UInt64($0) }
     }
 
     /// - Returns: false for a malformed pair.
@@ -73,11 +50,14 @@ struct EtcdState {
         case (.auth, StateKey.authRevision): storedAuthRevision = value.reduce(0) { $0 &<< 8 | UInt64($1) }
         case (.cluster, StateKey.clusterVersion): clusterVersion = String(decoding: value.prefix(16), as: UTF8.self)
         case (.members, _):
-            guard let member = Self.member(UInt64(name, radix: 16) ?? 0, json: value) else { return false }
-            members.append(member)
+            guard let id = UInt64(name, radix: 16), id != 0, let json = try? JSONValue.parse([UInt8](value)) else {
+                return false
+            }
+            stored.members.append(Member(id, etcd: json))
         case (.membersRemoved, _):
             guard let id = UInt64(name, radix: 16), id != 0 else { return false }
-            removedIDs.append(id)
+            stored.removedIDs.append(id)
+        case (.meta, StateKey.confState): stored.voters = Self.voters(in: String(decoding: value, as: UTF8.self))
         case (.meta, _): return meta.read(key, value)
         default: break
         }

@@ -50,16 +50,17 @@ package struct InPlaceImport {
         let lock = try etcd.lock(LOCK_EX)
         defer { close(lock) }
         let file = try BackupFile(etcd.database)
-        var state = try EtcdState(BoltFile(file))
-        let snapshot = EtcdRaftSnapshot(newestIn: root + "/member/snap")
-        let log = try EtcdLog(in: etcd.log, after: state.meta.appliedIndex, earliest: snapshot?.index ?? 0)
-        try state.correctMembers(log, known: snapshot?.memberIDs)
-        guard isRequested || log.isUnused else { throw SnapshotError(advice(state)) }
+        let state = try EtcdState(BoltFile(file))
+        let snapshot = try EtcdRaftSnapshot.newest(in: root + "/member/snap", upTo: state.meta.appliedIndex)
+        let log = try EtcdLog(in: etcd.log, after: state.meta.appliedIndex, earliest: snapshot.index)
+        let membership = try EtcdMembership(state, snapshot, log)
+        guard isRequested || log.isUnused else { throw SnapshotError(advice(state, membership)) }
         begin()
         let report = try file.inspect()
-        let member = try NewMember(state, log, report)
+        let member = try NewMember(state, membership, log, report)
         try? FileManager.default.removeItem(atPath: staging)
         do {
+            try ImportRoom(report, member)?.check(quota: options.machine.quotaBytes, in: root, options.wal)
             try disk.protect([DataDirectory.stagingName], in: root)
             try member.write(to: staging, from: file, bytes: report.totalBytes, options.wal, options.backend)
         } catch {
@@ -91,9 +92,9 @@ package struct InPlaceImport {
         return name
     }
 
-    private func advice(_ state: EtcdState) -> String {
+    private func advice(_ state: EtcdState, _ membership: EtcdMembership) -> String {
         let version = state.clusterVersion.isEmpty ? "" : "version \(state.clusterVersion); "
-        let names = state.members.map(\.name).prefix(9).sorted().joined(separator: ", ")
+        let names = membership.members.map(\.name).prefix(9).sorted().joined(separator: ", ")
         return """
             "\(root)" is a data directory of etcd (\(version)members \(names)). Moonraft has another format. To import it in \
             place, start each member with --import-etcd-data, or with ETCD_IMPORT_ETCD_DATA=true. etcd's files then stay \

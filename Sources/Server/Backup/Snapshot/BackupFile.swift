@@ -46,6 +46,8 @@ package struct SnapshotReport: Equatable, Sendable {
     package var isFromEtcd = false
     /// The alarms of the old cluster, if etcd wrote the file.
     package var alarms: [Alarm] = []
+    /// The size of the contents in our database, if the file is one of bbolt.
+    package var importSize: ImportSize?
 }
 
 /// An open backup. Used by one thread.
@@ -132,7 +134,9 @@ package final class BackupFile {
         do throws(BackendFileError) {
             if try form() == .bolt {
                 let data = try BoltFile(self)
+                inspection.report.importSize = ImportSize(etcdBytes: data.pageCount * UInt64(data.pageBytes))
                 let contents = try EtcdImport.read(data) { bucket, key, value throws(BackendFileError) in
+                    inspection.report.importSize?.add(keyBytes: key.count, valueBytes: value.count)
                     try inspection.check(bucket.name, key, value)
                 }
                 inspection.report.pages = data.pageCount

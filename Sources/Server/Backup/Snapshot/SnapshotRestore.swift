@@ -37,6 +37,8 @@ package struct SnapshotRestore {
     /// backups, and 0 for a file from etcd. A migrated cluster keeps its revisions, as with etcdutl.
     package var revisionBump: UInt64?
     package var skipsDigest = false
+    /// etcd's data must fit into this quota; zero or less for none.
+    package var quotaBytes: Int64 = 0
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
     package var progress: BackupFile.Progress?
@@ -109,6 +111,7 @@ package struct SnapshotRestore {
             member.entries = commands.map { (meta.appliedTerm, $0) }
             member.hardState = WALHardState(term: meta.appliedTerm, commit: member.lastIndex)
         }
+        try ImportRoom(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
         do {
             try member.write(to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend)
         } catch {
