@@ -348,15 +348,13 @@ def test_the_quorum_is_not_risked(cluster):
             "UNAVAILABLE", "etcdserver: unhealthy cluster")
         assert failure(client.call, "Cluster.MemberRemove", ID=living) == ("UNAVAILABLE", "etcdserver: unhealthy cluster")
     dead.spawn().wait_ready()
-    # A voter that never starts counts against the next one.
+    # Voters that never start count against the next one: three are a quorum of five, but not of six.
     with cluster.leader().client() as client:
-        def add():
-            return client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"])
-        ghost = eventually(add).member.ID
-        code, text = failure(client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:2"])
-        assert text in ("etcdserver: unhealthy cluster",
-                        "etcdserver: re-configuration failed due to not enough started members"), (code, text)
-        client.call("Cluster.MemberRemove", ID=ghost)
+        ghosts = [client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:%d" % port]).member.ID for port in (1, 2)]
+        assert failure(client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:3"])[1] == (
+            "etcdserver: re-configuration failed due to not enough started members")
+        for ghost in ghosts:
+            client.call("Cluster.MemberRemove", ID=ghost)
     assert dead_id in [m.ID for m in cluster.list()]
 
 
