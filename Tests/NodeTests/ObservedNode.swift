@@ -107,7 +107,7 @@ final class ObservedNode {
         beforeStart(node)
         node.start(
             sinks: [CollectingSink()], peers: observed.links, evicted: { [e = observed.evictions] in e.add($0) })
-        defer { withExtendedLifetime(directory) { node.stop() } }
+        defer { withExtendedLifetime(directory) { _ = node.stop() } }
         if node.isSoleVoter { try #require(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60)) }
         try body(observed)
     }

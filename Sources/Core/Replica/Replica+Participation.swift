@@ -165,7 +165,9 @@ extension Replica {
         advice = text
         effects.isAdviceChanged = true
         // The wait has a warning of its own.
-        if let text, !participation.isWaiting { effects.logEvents.append(.note(participation.mayServe ? .warning : .error, text)) }
+        if let text, !participation.isWaiting {
+            effects.logEvents.append(.note(participation.mayServe ? .warning : .error, text))
+        }
     }
 
     /// Runs at each tick of a leader.

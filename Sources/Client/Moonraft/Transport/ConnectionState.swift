@@ -77,7 +77,9 @@ final class ConnectionObserver: ChannelInboundHandler {
     private var closed: ConnectError {
         guard state.readiness.value == nil else { return ConnectError("the server closed the connection") }
         let guess = usesTLS ? "a client certificate" : "TLS"
-        return ConnectError("the server closed the connection or does not speak gRPC; it may require \(guess)")
+        return ConnectError(
+            "the server closed the connection or does not speak gRPC; it may require \(guess), or not serve clients now"
+        )
     }
 }
 

@@ -24,11 +24,11 @@ extension MemberView {
                 """
         }
         return """
-        \(describe(peer)) knows another data directory for \(describe(id)), and this one is empty. The writes that \
-        this member had acknowledged are lost with the other directory, so it must not vote again with this id. If its \
-        disk was lost, run `\(replacement(of: id))`, empty this data directory and start with \
-        --initial-cluster-state=existing. To start a new cluster instead, empty the data directories of all members
-        """
+            \(describe(peer)) knows another data directory for \(describe(id)), and this one is empty. The writes that \
+            this member had acknowledged are lost with the other directory, so it must not vote again with this id. If its \
+            disk was lost, run `\(replacement(of: id))`, empty this data directory and start with \
+            --initial-cluster-state=existing. To start a new cluster instead, empty the data directories of all members
+            """
     }
 
     /// The final message of a member whose log ends before entries that it has acknowledged.
@@ -99,7 +99,8 @@ extension MemberView {
     func lostQuorum(missing: [NodeID]) -> String {
         let voters = confState.voters.count
         if history?.identity.cause == .etcdImport, history?.identity.isPending == true {
-            return "this member has no quorum yet: switch \(missing.map(describe).joined(separator: " or ")) from etcd to Moonraft too"
+            return
+                "this member has no quorum yet: switch \(missing.map(describe).joined(separator: " or ")) from etcd to Moonraft too"
         }
         var text = "this member has no quorum: start or connect \(missing.map(describe).joined(separator: ", "))"
         guard let wanted else {
