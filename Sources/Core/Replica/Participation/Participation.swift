@@ -163,7 +163,9 @@ struct Participation {
         if reported.count >= IncarnationTable.maxEntries { reported = reported.filter { view.member($0.key) != nil } }
         reported[hello.peer] = theirs
         wait?.met(hello.peer, isWaiting: theirs.isWaiting, now: now)
-        if wait?.awaited.isEmpty == true { endWait(view, &decision) }
+        // A peer records only a directory that has ended its wait, so a restart before the first vote needs no second one.
+        let hasWaitedBefore = isWaiting && theirs.incarnations[view.id] == peerInfo.incarnation
+        if wait?.awaited.isEmpty == true || hasWaitedBefore { endWait(view, &decision) }
         if isWaiting || theirs.isWaiting {
             let who = isWaiting ? view.id : hello.peer
             return HandshakeRejection(
