@@ -96,7 +96,7 @@ private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {
             Array(append.encoded().dropFirst(17)) == [1, 8, 1, 7, 1, 0, 1, 0, 2, 0xAA, 0xBB])
         #expect(
             sampleMessages().map { $0.encoded()[0] }.reduce(into: Set()) { $0.insert($1) }
-                == [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 17, 18, 19, 24, 25, 26, 32, 40, 41, 42, 43, 44])
+                == [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 17, 18, 19, 24, 25, 26, 42, 43, 45, 46])
     }
 
     @Test func everyCutIsAnError() {

@@ -136,7 +136,8 @@ private final class PatientPeer {
             expected.peerInfo.membershipIndex = 9
             one.transport.sendHello(as: expected.peerInfo)
             try reported()
-            #expect(two.host.now.hellos.last == PeerHello(peer: 1, peerInfo: expected.peerInfo, handshake: nil))
+            let hello = try #require(two.host.now.hellos.last)
+            #expect(hello.peer == 1 && hello.peerInfo == expected.peerInfo && hello.handshake == nil)
             #expect(one.host.now.reachable == [2] && one.host.now.logEvents.isEmpty)
         }
     }
@@ -214,7 +215,8 @@ private final class PatientPeer {
         one.transport.setMembers([two.member], removed: [])
         try wait { one.host.now.hellos.count > 3 || one.host.now.removals > 0 }
         #expect(one.host.now.removals == 0)
-        #expect(one.host.now.hellos.last == PeerHello(peer: 2, peerInfo: other.peerInfo, handshake: nil))
+        let hello = try #require(one.host.now.hellos.last)
+        #expect(hello.peer == 2 && hello.peerInfo == other.peerInfo && hello.rejection == .removed)
     }
 
     @Test func aJoiningMemberLearnsWhichMembersHaveRunBefore() throws {

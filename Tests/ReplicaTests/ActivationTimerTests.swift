@@ -9,6 +9,7 @@ import Testing
     /// Three members that check set 1, of which `agreeing` have responded. They have five seconds.
     private func activating(agreeing: [NodeID]) throws -> Cluster {
         let cluster = try Cluster.led { $0.replica.activationTimeoutMilliseconds = 5000 }
+        try cluster.forgetHistory()
         try cluster.introduceAll()
         let digest = "sha256:" + String(repeating: "a", count: 64)
         let package = PluginPackageRecord(name: "limit", version: "1", digest: digest)

@@ -80,6 +80,11 @@ extension Cluster {
         sent.compactMap { if case .request(let request) = $0 { request } else { nil } }
     }
 
+    /// Makes the data look like that of an earlier release, whose history gets no id.
+    func forgetHistory() throws {
+        for id in ids { try replica(id).machine.history = HistoryIdentity() }
+    }
+
     /// Lets all members tell each other which commands they know.
     func introduceAll() throws {
         for host in ids {

@@ -114,6 +114,7 @@ extension [HandshakeEffect] {
     @Test func usersWaitUntilAllMembersKnowThem() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
+        try cluster.forgetHistory()
         try meeting.sendHelloToAll()
         try cluster.elect(1)
         var old = try cluster.replica(3).peerInfo
@@ -137,6 +138,7 @@ extension [HandshakeEffect] {
     @Test func requirementsWaitUntilAllMembersKnowThem() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
+        try cluster.forgetHistory()
         try meeting.sendHelloToAll()
         try cluster.elect(1)
         var old = try cluster.replica(3).peerInfo
@@ -157,6 +159,7 @@ extension [HandshakeEffect] {
     @Test func theAuthorOfASetWaitsUntilAllMembersKnowIt() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
+        try cluster.forgetHistory()
         try meeting.sendHelloToAll()
         try cluster.elect(1)
         var old = try cluster.replica(3).peerInfo
@@ -223,7 +226,7 @@ extension [HandshakeEffect] {
             // By now it has data of its own, which nobody may take away from its clients.
             #expect(try meeting.respond(id, by: 1).farewell == nil)
         }
-        #expect(try cluster.replica(1).peerInfo == old)
+        #expect(try cluster.replica(1).peerInfo.incarnations == old.incarnations)
     }
 
     /// A member that never ran has neither history. But each of the two others knows a different data directory for

@@ -18,9 +18,11 @@ import Testing
     @Test func whatAToolWritesToMetaIsReadAgain() {
         var meta = StoredMeta()
         let absent = meta.changes.filter { $0.value == nil }.map { text($0.key) }
-        #expect(absent == ["finishedCompactRev", "forcedMembershipIndex", "scheduledCompactRev"])
+        #expect(absent == ["finishedCompactRev", "forcedMembershipIndex", "history", "origin", "scheduledCompactRev", "termStarts"])
         (meta.appliedIndex, meta.appliedTerm, meta.confState, meta.forcedMembershipIndex) = (9, 2, [3], 4)
         (meta.currentRevision, meta.scheduledCompactRevision, meta.finishedCompactRevision) = (7, 6, 0)
+        meta.history = HistoryIdentity(.bootstrap).restored()
+        meta.origin = 5
         var found = StoredMeta()
         let areSound = meta.changes.map { read($0.key, $0.value ?? [], into: &found) }
         #expect(found == meta && found.compactRevision == 6 && !areSound.contains(false))
@@ -64,7 +66,7 @@ import Testing
         }
         let cases: [(bucket: StateBucket, key: [UInt8], other: [UInt8], value: [UInt8])] = [
             (.lease, StateBytes.bigEndian(7), StateBytes.bigEndian(8), [0x08, 7]),
-            (.alarm, [0x10, 2], [0x10, 3], []),
+            (.alarm, [0x10, 2], [0x10, 4], []),
             (.authRoles, bytes("a"), bytes("b"), [0x0A, 1, 0x61]),
             (.authUsers, bytes("a"), bytes("b"), [0x0A, 1, 0x61]),
             (.members, bytes("1f"), bytes("31"), [0x08, 31]),

@@ -175,12 +175,13 @@ extension Replica {
         guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, allKnowHistories,
             let history = machine.historySummary
         else { return }
+        let lastCheck = nextHistoryProposal &- min(nextHistoryProposal, configuration.electionNanoseconds)
         nextHistoryProposal = now &+ configuration.electionNanoseconds
         if machine.history.isPending {
             let time = configuration.wallClockOffsetMicroseconds &+ now / 1_000
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
-        for member in participation.membersWithOtherWrites(than: history) {
+        for member in participation.membersWithOtherWrites(than: history, since: lastCheck) {
             raiseAlarm(.otherHistory, for: member, now: now)
         }
     }

@@ -88,6 +88,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
         current?.setPlugins(plugins.fingerprints, digest: Self.digest(of: plugins))
     }
 
+    /// The history of this member's data; nil while it has none.
+    var history: HistoryIdentity? { peerInfo.withLock { $0.history?.identity } }
+
     var loop: any EventLoop { group.next() }
 
     var counters: [PeerCounters] { current?.counters ?? [] }

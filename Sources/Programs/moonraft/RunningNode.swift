@@ -213,6 +213,8 @@ final class RunningNode {
                 "name": "\(settings.member.name)",
                 "member": "\(String(node.memberID, radix: 16))",
                 "cluster": "\(String(node.clusterID, radix: 16))",
+                "history": "\(String(peers.history?.id ?? 0, radix: 16))",
+                "parent-history": "\(peers.history?.ancestors.first.map { String($0, radix: 16) } ?? "none")",
                 "leader": "\(String(leader, radix: 16))",
                 "term": "\(node.status.term.load(ordering: .relaxed))",
                 "clients": "\(settings.clients.listen.map(\.description).joined(separator: ","))",

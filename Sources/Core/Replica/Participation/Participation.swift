@@ -56,11 +56,11 @@ struct Participation {
     /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
     func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: rivals.winner) }
 
-    /// The members of other histories that hold writes which `history` lacks. A restore drops writes on purpose, so
-    /// other clusters do not count.
-    func membersWithOtherWrites(than history: HistorySummary) -> [NodeID] {
-        rivals.all.filter { $0.isOfSameCluster && !$0.standing.isUnused && $0.history.map(history.contains) == false }
-            .map(\.id)
+    /// The members of other histories that hold writes which `history` lacks.
+    ///
+    /// - Parameter time: only rivals that were seen since then count, so an alarm does not return for one that is gone.
+    func membersWithOtherWrites(than history: HistorySummary, since time: UInt64) -> [NodeID] {
+        rivals.all.filter { $0.seenAt >= time && $0.hasWrites(missingFrom: history) }.map(\.id)
     }
 
     // MARK: What this member says

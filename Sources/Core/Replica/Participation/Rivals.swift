@@ -28,6 +28,14 @@ struct Rival: Equatable {
     /// Whether its id is a voter of this member's membership.
     var isVoter = false
 
+    /// Whether the rival holds writes that the operator may not know to be missing. A restore drops the later writes of its
+    /// parent on purpose, so of other clusters only a restored one counts, and only if it has accepted writes.
+    func hasWrites(missingFrom own: HistorySummary) -> Bool {
+        guard let history, !standing.isUnused else { return false }
+        if isOfSameCluster { return !own.contains(history) }
+        return conflict == .fork && !isOlder && history.identity.id != 0 && history.revision > history.identity.firstRevision
+    }
+
     /// Whether this member's side has the quorum that the rival would need. A deposed leader counts its voters for a while, and
     /// can win a comparison. That concession must not stand, because the rival will never lead again.
     fileprivate func isOutvoted(by own: Standing) -> Bool {

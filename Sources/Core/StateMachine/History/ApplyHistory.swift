@@ -13,6 +13,7 @@ extension StateMachine {
         summary.termStarts = termStarts
         summary.appliedIndex = appliedIndex
         summary.appliedTerm = appliedTerm
+        summary.revision = store.currentRevision
         return summary
     }
 
@@ -28,6 +29,8 @@ extension StateMachine {
         let fields = try NumberFields(body)
         let time = UInt64(bitPattern: fields[2])
         newestCommand = max(newestCommand, Command.Kind.beginHistory.rawValue)
+        guard history.isPending else { return ApplyResult(revision: store.currentRevision) }
+        defer { history.firstRevision = store.currentRevision }
         history.assign(id: UInt64(bitPattern: fields[1]), time: time)
         guard history.owesRevision else { return ApplyResult(revision: store.currentRevision) }
         history.owesRevision = false

@@ -4,7 +4,8 @@
 // The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
 // history begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
 //
-// Stored as a protobuf message: {1 id, 2 cause, 3 beganAt, 4 ancestors*, 5 forkIndex, 6 owesRevision}.
+// Stored as a protobuf message: {1 id, 2 cause, 3 beganAt, 4 ancestors*, 5 forkIndex, 6 owesRevision,
+// 7 firstRevision}.
 
 import MoonraftKVCodec
 
@@ -29,6 +30,8 @@ package struct HistoryIdentity: Equatable, Sendable {
     package private(set) var ancestors: [UInt64] = []
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
+    /// The store's revision when the first leader assigned the id.
+    package internal(set) var firstRevision: Int64 = 0
     /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
     package var owesRevision = false
 
@@ -94,6 +97,7 @@ extension HistoryIdentity {
         for ancestor in ancestors { writer.nested(4) { $0.uint64(1, ancestor) } }
         writer.uint64(5, forkIndex)
         writer.bool(6, owesRevision)
+        writer.int64(7, firstRevision)
         return writer.bytes
     }
 
@@ -111,6 +115,7 @@ extension HistoryIdentity {
                     ancestors.append(UInt64(bitPattern: try NumberFields(try reader.slice(tag))[1]))
                 case 5: forkIndex = try reader.uint64(tag)
                 case 6: owesRevision = try reader.bool(tag)
+                case 7: firstRevision = try reader.int64(tag)
                 default: try reader.skip(tag)
                 }
             }

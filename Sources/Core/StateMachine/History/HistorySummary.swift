@@ -2,13 +2,15 @@ import MoonraftKVCodec
 
 /// What a copy of the data shows about its past. Members compare these before they exchange anything else.
 ///
-/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm}.
+/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm, 5 revision}.
 package struct HistorySummary: Equatable, Sendable {
     package var identity = HistoryIdentity()
     package var termStarts = TermStarts()
     /// An entry that the copy has applied. It may have applied later ones since.
     package var appliedIndex: UInt64 = 0
     package var appliedTerm: UInt64 = 0
+    /// The store's revision after that entry.
+    package var revision: Int64 = 0
 
     /// The summary of a copy without data.
     package init() {}
@@ -58,6 +60,7 @@ extension HistorySummary {
         writer.message(2, termStarts.stored)
         writer.uint64(3, appliedIndex)
         writer.uint64(4, appliedTerm)
+        writer.int64(5, revision)
         return writer.bytes
     }
 
@@ -75,6 +78,7 @@ extension HistorySummary {
                     termStarts = decoded
                 case 3: appliedIndex = try reader.uint64(tag)
                 case 4: appliedTerm = try reader.uint64(tag)
+                case 5: revision = try reader.int64(tag)
                 default: try reader.skip(tag)
                 }
             }
