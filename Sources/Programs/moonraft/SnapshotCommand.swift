@@ -99,6 +99,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
         var restore = SnapshotRestore(path, options)
         restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
         restore.skipsDigest = skipHashCheck
+        restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
         let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(

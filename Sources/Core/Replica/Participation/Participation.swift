@@ -38,6 +38,9 @@ struct Participation {
     var mayServe: Bool { rivals.mayServe }
     var hasRivals: Bool { !rivals.all.isEmpty }
 
+    /// The members for which this new voter has been waiting for a while; nil if there are none.
+    var overdueMembers: [NodeID]? { wait?.isReported == true ? wait?.awaited : nil }
+
     /// The last Hello of a peer; nil if there was none.
     func info(of peer: NodeID) -> PeerInfo? { reported[peer] }
 
@@ -53,11 +56,11 @@ struct Participation {
     /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
     func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: rivals.winner) }
 
-    /// The members of other histories that hold writes which `history` lacks. A restore drops writes on purpose, so
-    /// other clusters do not count.
-    func membersWithOtherWrites(than history: HistorySummary) -> [NodeID] {
-        rivals.all.filter { $0.isOfSameCluster && !$0.standing.isUnused && $0.history.map(history.contains) == false }
-            .map(\.id)
+    /// The members of other histories that hold writes which `history` lacks.
+    ///
+    /// - Parameter time: only rivals that were seen since then count, so an alarm does not return for one that is gone.
+    func membersWithOtherWrites(than history: HistorySummary, since time: UInt64) -> [NodeID] {
+        rivals.all.filter { $0.seenAt >= time && $0.hasWrites(missingFrom: history) }.map(\.id)
     }
 
     // MARK: What this member says
@@ -160,7 +163,9 @@ struct Participation {
         if reported.count >= IncarnationTable.maxEntries { reported = reported.filter { view.member($0.key) != nil } }
         reported[hello.peer] = theirs
         wait?.met(hello.peer, isWaiting: theirs.isWaiting, now: now)
-        if wait?.awaited.isEmpty == true { endWait(view, &decision) }
+        // A peer records only a directory that has ended its wait, so a restart before the first vote needs no second one.
+        let hasWaitedBefore = isWaiting && theirs.incarnations[view.id] == peerInfo.incarnation
+        if wait?.awaited.isEmpty == true || hasWaitedBefore { endWait(view, &decision) }
         if isWaiting || theirs.isWaiting {
             let who = isWaiting ? view.id : hello.peer
             return HandshakeRejection(

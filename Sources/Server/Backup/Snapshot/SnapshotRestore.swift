@@ -42,6 +42,8 @@ package struct SnapshotRestore {
     /// etcdutl.
     package var revisionBump: RevisionBump?
     package var skipsDigest = false
+    /// etcd's data must fit into this quota; zero or less for none.
+    package var quotaBytes: Int64 = 0
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
     package var progress: BackupFile.Progress?
@@ -118,6 +120,7 @@ package struct SnapshotRestore {
             member.entries = commands.map { (meta.appliedTerm, $0) }
             member.hardState = WALHardState(term: meta.appliedTerm, commit: member.lastIndex)
         }
+        try ImportRoom(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
         do {
             try member.write(to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend)
         } catch {
@@ -166,12 +169,7 @@ package struct SnapshotRestore {
         case .amount(0): return meta
         case .amount(let amount):
             meta.currentRevision = old.currentRevision.addingReportingOverflow(Int64(clamping: amount)).partialValue
-        case .clock where members.count == 1:
-            meta.currentRevision = RestoredRevision.after(old.currentRevision, at: wallClockNanoseconds() / 1_000)
-        case .clock:
-            // The members are restored at different times, and must all begin with the same revision.
-            meta.currentRevision = old.currentRevision.addingReportingOverflow(1).partialValue
-            meta.history.owesRevision = true
+        case .clock: meta.raiseRevisionByClock(memberCount: members.count, time: wallClockNanoseconds() / 1_000)
         }
         guard meta.currentRevision > old.currentRevision, meta.currentRevision < RestoredRevision.limit else {
             throw SnapshotError(
