@@ -7,7 +7,6 @@ import shutil
 
 import pytest
 
-from clusters import http_status
 from harness import failure
 from mistakes import QUICK_ELECTIONS, Operator, alarms, commands, corrupt, read, says, until, write
 from swapping import members, start
@@ -52,6 +51,7 @@ def test_one_wrong_copy_and_its_copy_do_not_outvote_the_right_one(etcd, tmp_path
 
     until(lambda: alarms(third) == corrupt(*ids))
     assert any("too few independent copies agree" in member.log_text() for member in etcd)
+    says(third, "This member may be the one that is right")
     assert not any("repair started" in member.log_text() for member in etcd)
     with third.client() as client:
         assert failure(client.put, b"other")[1] == "etcdserver: corrupt cluster"
@@ -80,8 +80,9 @@ def test_a_member_that_lost_its_volume_during_the_change_does_not_vote(etcd, tmp
     shutil.rmtree(second.data)
     says(switch(second), "knows another data directory")
     assert second.process.wait(30) == 1
-    until(lambda: "no quorum" in first.log_text())
-    assert http_status(first.url + "/readyz")[0] == 503
+    says(first, "from etcd to Moonraft too")
+    assert "leader elected" not in first.log_text().partition("imported a data directory")[2]
+    assert "--force-new-cluster" not in first.log_text()
 
     switch(third)
     assert read(first, b"key/") == read(third, b"key/") == written
