@@ -49,7 +49,7 @@ def test_a_member_that_is_restored_beside_its_cluster_admits_nobody(tmp_path):
 def test_old_members_that_win_against_a_restored_one_raise_an_alarm_for_its_writes(tmp_path):
     site = Site(tmp_path)
     restored, via, third = site[:3]
-    site.form(3)
+    ids = site.form(3)
     written = write(restored, b"key/old/")
     backup = site.back_up("backup.db")
     for member in site[:3]:
@@ -57,11 +57,10 @@ def test_old_members_that_win_against_a_restored_one_raise_an_alarm_for_its_writ
     restored.lose_volume()
     run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", restored.name])
     written.update(write(restored.spawn(), b"key/restored/"))
-    restored_id = restored.status().header.member_id
     via.spawn()
     third.spawn()
     restored.serves_nobody("other_history", "a backup was restored")
-    until(lambda: alarms(via) == corrupt(restored_id))
+    until(lambda: alarms(via) == corrupt(ids["m1"]))
 
     operator = Operator(tmp_path, site)
     kept = operator.replace_data(restored, via)
