@@ -93,8 +93,7 @@ extension Replica {
     }
 
     private func requester(of entry: Entry, _ waiter: (any ResponseWaiter)?) -> Requester {
-        // The third byte of a command names its origin (StateMachine/Command.swift).
-        switch entry.data.count > 2 ? Command.Origin(rawValue: entry.data[2]) : nil {
+        switch Command.origin(of: entry.data) {
         case .core?: .automatic
         case .plugin?: .plugin
         case .client?, nil: waiter?.requester.map(Requester.client) ?? .remoteClient

@@ -21,6 +21,7 @@ extension Replica {
         let pause = now &- lastTick
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
+        isCheckDue = true
         if pause > configuration.electionNanoseconds { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
         if participation.isWaiting {

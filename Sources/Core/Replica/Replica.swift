@@ -65,6 +65,8 @@ package final class Replica {
     var nextTick: UInt64
     /// When the last tick was counted.
     var lastTick: UInt64
+    /// Whether a tick has passed since the invariants were checked.
+    var isCheckDue = false
     var leaseClock: LeaseClock
     /// When leases need attention next; `.max` when nothing is planned.
     var leaseWake = UInt64.max
@@ -286,6 +288,10 @@ package final class Replica {
         if installing != nil { installWhenReady() }
         if outgoingSnapshots.isOwing { copyWhenReady(now: now) }
         if !defragmentation.waiting.isEmpty { defragmentWhenReady(now) }
+        if isCheckDue, !raft.hasReady {
+            isCheckDue = false
+            checkInvariants()
+        }
         // Swap instead of copying: a copy costs a reference count for each array.
         var taken = Effects()
         swap(&taken, &effects)

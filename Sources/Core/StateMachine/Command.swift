@@ -258,6 +258,11 @@ package enum Command {
         entry.count >= headerSize ? Kind(rawValue: entry[1]) : nil
     }
 
+    /// Who created an entry's command; nil when this version does not know it.
+    package static func origin(of entry: [UInt8]) -> Origin? {
+        entry.count >= headerSize ? Origin(rawValue: entry[2]) : nil
+    }
+
     /// Adds the id of an activation to an entry that has neither tag nor activation.
     package static func evaluated(_ entry: [UInt8], under activation: UInt64) -> [UInt8] {
         if activation == 0 { return entry }

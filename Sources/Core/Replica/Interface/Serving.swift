@@ -45,11 +45,13 @@ package enum Serving: UInt8, CaseIterable, Sendable {
 
     /// Whether a command may enter the log.
     func admits(_ entry: [UInt8]) -> Bool {
-        switch level {
-        case .everything: true
-        // During an import the state machine rejects these commands itself, with the error that says why.
-        case .administration: self == .importing || Command.kind(of: entry)?.changesClientData != true
-        case .nothing: false
+        switch self {
+        // During an import the state machine rejects writes itself, with the error that says why.
+        case .yes, .importing: true
+        case .forming, .awaitingMigration, .awaitingRevision: Command.kind(of: entry)?.changesClientData != true
+        // The other members still apply what this one forwards. It must delete the keys of the lock calls that it ends.
+        case .repairing, .stalled: Command.origin(of: entry) == .core
+        case .otherHistory, .evicted: false
         }
     }
 

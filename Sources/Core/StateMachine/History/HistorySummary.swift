@@ -17,12 +17,17 @@ package struct HistorySummary: Equatable, Sendable {
 
     /// Whether the two have committed entries that cannot be in one log.
     package func hasOtherEntries(than other: HistorySummary) -> Bool {
-        if termStarts.differs(from: other.termStarts) { return true }
-        let theirs = other.knownEntries
-        return knownEntries.contains { own in
-            theirs.contains {
-                (own.index <= $0.index && own.term > $0.term) || (own.index >= $0.index && own.term < $0.term)
-            }
+        // Members send their Hello up to once a second, and nearly always have the same term starts.
+        guard termStarts != other.termStarts else {
+            return contradicts((other.appliedIndex, other.appliedTerm)) || other.contradicts((appliedIndex, appliedTerm))
+        }
+        return termStarts.differs(from: other.termStarts) || other.knownEntries.contains(where: contradicts)
+    }
+
+    /// Whether a committed entry cannot be in this copy's log, because terms never decrease along a log.
+    private func contradicts(_ entry: (index: UInt64, term: UInt64)) -> Bool {
+        knownEntries.contains { own in
+            (own.index <= entry.index && own.term > entry.term) || (own.index >= entry.index && own.term < entry.term)
         }
     }
 
