@@ -21,7 +21,8 @@ extension Simulation {
         let isEmpty = replica.lastIndex == 0 && replica.machine.appliedIndex == 0
         let history = replica.isDamaged ? nil : isEmpty ? HistorySummary() : replica.machine.historySummary
         member.remains = Remains(
-            clusterID: process.clusterID, history: history, appliedIndex: replica.machine.appliedIndex, past: past(of: process))
+            clusterID: process.clusterID, history: history, appliedIndex: replica.machine.appliedIndex,
+            past: past(of: process))
         member.fate = fate
         stop(member, losesPower: false)
     }
@@ -29,13 +30,16 @@ extension Simulation {
     /// Gives up a data directory that recovery has rejected.
     func giveUpDirectory(of member: SimulatedMember) {
         let state = member.backend.state
-        member.remains = Remains(clusterID: member.clusterID, history: nil, appliedIndex: state.appliedIndex, past: Past(state))
+        member.remains = Remains(
+            clusterID: member.clusterID, history: nil, appliedIndex: state.appliedIndex, past: Past(state))
         member.fate = .lost
     }
 
     /// Handles a replica that stops its process. After a rollback, it does so when it learns of lost entries or votes.
     func stopsItself(_ member: SimulatedMember, because reason: String) {
-        guard strict == nil, reason.contains("older copy") else { return checker.fail("member \(member.id) stops itself: \(reason)") }
+        guard strict == nil, reason.contains("older copy") else {
+            return checker.fail("member \(member.id) stops itself: \(reason)")
+        }
         trace.write(now, "m\(member.id) stops itself: \(reason)")
         marks.add(message: reason)
         // An init system starts it again, until it gives up.
@@ -48,7 +52,9 @@ extension Simulation {
     func setAside(in pod: SimulatedPod) {
         guard let present = pod.former.take() else { return }
         let earlier = pod.setAside.last
-        switch SetAside(present: present.history, earlier: earlier?.clusterID == present.clusterID ? earlier?.history : nil) {
+        switch SetAside(
+            present: present.history, earlier: earlier?.clusterID == present.clusterID ? earlier?.history : nil)
+        {
         case .discard:
             marks.add(.emptyCopyDiscarded)
             return checkDeletion(of: present, keeping: nil, in: pod)

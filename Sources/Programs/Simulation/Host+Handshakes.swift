@@ -45,7 +45,9 @@ extension Simulation {
     }
 
     /// Passes a rejection to the dialler.
-    private func refuse(_ refusal: Refusal, _ peer: PeerRun, target: NodeID, by acceptor: SimulatedMember, _ process: MemberProcess) {
+    private func refuse(
+        _ refusal: Refusal, _ peer: PeerRun, target: NodeID, by acceptor: SimulatedMember, _ process: MemberProcess
+    ) {
         guard let (dialler, own) = self.process(peer.id, peer.run) else { return }
         var hello = hello(of: acceptor, process)
         switch refusal {
@@ -108,7 +110,9 @@ extension Simulation {
             guard let peer = process.undecided.removeValue(forKey: handshake) else { return }
             trace.write(now, "m\(member.id) lets m\(peer.id) in: \(rejection.map { "no, \($0.reason)" } ?? "yes")")
             guard let rejection else { return welcome(peer, by: member, process) }
-            refuse(rejection.reason == .otherDirectory ? .otherDirectory : .other, peer, target: member.id, by: member, process)
+            refuse(
+                rejection.reason == .otherDirectory ? .otherDirectory : .other, peer, target: member.id, by: member,
+                process)
         case .disconnect(let id):
             if let peer = self.member(id) { process.admitted.remove(PeerRun(id: id, run: peer.run)) }
         case .leave(let reason):

@@ -16,7 +16,8 @@ extension Simulation {
         // Peers that were admitted before this member knew them stay until the log lists them.
         ids += process.links.map(\.peer).filter { id in
             !process.rejectedPeers.contains(id)
-                && self.member(id)?.process?.replica.peerInfo.knowsLaterMembership(than: process.replica.peerInfo) == true
+                && self.member(id)?.process?.replica.peerInfo.knowsLaterMembership(than: process.replica.peerInfo)
+                    == true
         }
         process.links.removeAll { !ids.contains($0.peer) }
         for id in ids { addLink(to: id, member, process) }
@@ -54,7 +55,8 @@ extension Simulation {
         }
         link.heardAt = now
         guard let (_, acceptor) = process(link.peer, run) else { return true }
-        return !acceptor.admitted.contains(PeerRun(id: member.id, run: member.run)) || acceptor.rejectedPeers.contains(member.id)
+        return !acceptor.admitted.contains(PeerRun(id: member.id, run: member.run))
+            || acceptor.rejectedPeers.contains(member.id)
     }
 
     func close(_ link: SimulatedLink, of member: SimulatedMember) {

@@ -34,7 +34,9 @@ extension Simulation {
     func deliver(_ message: PeerMessage, _ run: Int) {
         guard let member = member(message.to), member.isRunning else {
             // The connection is reset, and the sender notices it.
-            if let (sender, process) = process(message.from, run), let link = process.link(to: message.to), hostRandom.chance(200) {
+            if let (sender, process) = process(message.from, run), let link = process.link(to: message.to),
+                hostRandom.chance(200)
+            {
                 close(link, of: sender)
             }
             return

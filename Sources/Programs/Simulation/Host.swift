@@ -78,7 +78,8 @@ extension Simulation {
     /// A member as its settings describe it.
     func settings(of member: SimulatedMember) -> Member {
         Member(
-            id: member.id, name: pod(of: member)?.entry.name ?? "m\(member.address)", peerURLs: [url(of: member.address)],
+            id: member.id, name: pod(of: member)?.entry.name ?? "m\(member.address)",
+            peerURLs: [url(of: member.address)],
             clientURLs: ["http://c\(member.id)"])
     }
 
@@ -131,8 +132,10 @@ extension Simulation {
         replica.joinWaitMilliseconds = 40_000
         replica.wantedMembers = pod(of: member)?.wanted
         var options = RecoveryOptions(
-            beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers), clusterID: member.clusterID,
-            memberID: member.id, member: settings(of: member), walDirectory: Self.walDirectory, raft: raft, salt: hostRandom.next(),
+            beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers),
+            clusterID: member.clusterID,
+            memberID: member.id, member: settings(of: member), walDirectory: Self.walDirectory, raft: raft,
+            salt: hostRandom.next(),
             randomSeed: hostRandom.next(), run: hostRandom.next(), now: now)
         options.wal = wal
         options.replica = replica

@@ -14,7 +14,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     case toldOfRemoval, removedByRival, emptiedDirectory, outdatedDirectory, outgrownDirectory, clonedDirectory
     case stoppedBeforeJoining, emptyCopyDiscarded, earlierCopyReplaced, bothCopiesKept
     // Histories.
-    case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherHistoryAlarm, revisionRaised
+    case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherHistoryAlarm,
+        revisionRaised
     // Hashes.
     case outvoted, corruptAlarm, shrinkVerified, shrinkFindsDamage
 }
@@ -57,7 +58,9 @@ extension MarkCounts {
         if effects.unusedSnapshot != nil { add(.snapshotUnused) }
         if effects.hashHistory?.verifiesFile == true { add(.shrinkVerified) }
         if effects.peers != nil, replica.raft.confState.isJoint { add(.jointMembership) }
-        if effects.restoredRevision != nil, effects.applied.contains(where: { $0.kind == .beginHistory }) { add(.revisionRaised) }
+        if effects.restoredRevision != nil, effects.applied.contains(where: { $0.kind == .beginHistory }) {
+            add(.revisionRaised)
+        }
         for case .sendHelloAs(let info) in effects.handshakes where info.standing.concession != .none {
             add(info.standing.concession == .direct ? .conceded : .concessionRelayed)
         }

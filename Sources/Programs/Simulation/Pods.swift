@@ -93,7 +93,9 @@ extension Simulation {
         formation.wanted = pod.wanted
         var responses: [String: Formation.Response] = [:]
         for url in formation.targets {
-            responses[url] = pods.first { $0.entry.peerURLs == [url] }.map { response(of: $0, to: formation.request, from: pod) }
+            responses[url] = pods.first { $0.entry.peerURLs == [url] }.map {
+                response(of: $0, to: formation.request, from: pod)
+            }
         }
         let id = formation.request.id
         let decision = formation.decide(responses, newID: newID)
@@ -119,7 +121,8 @@ extension Simulation {
         }
     }
 
-    private func response(of pod: SimulatedPod, to request: JoinRequest, from asker: SimulatedPod) -> Formation.Response {
+    private func response(of pod: SimulatedPod, to request: JoinRequest, from asker: SimulatedPod) -> Formation.Response
+    {
         guard canTalk(asker.address, pod.address) else { return .failed("cut") }
         if !isQuiet, hostRandom.chance(knobs.lossPerMille) { return .failed("lost") }
         if let formation = pod.formation {
@@ -130,7 +133,8 @@ extension Simulation {
         let isLate = !isQuiet && hostRandom.chance(50)
         if asker.former.map({ $0.clusterID == process.clusterID }) ?? true {
             schedule(
-            .joinRequest(request, to: member.id), after: isLate ? 10 * knobs.electionTimeout : knobs.delay.upperBound)
+                .joinRequest(request, to: member.id),
+                after: isLate ? 10 * knobs.electionTimeout : knobs.delay.upperBound)
         }
         let replica = process.replica
         return .member(

@@ -130,6 +130,12 @@ extension Simulation {
     /// A member with an incomplete log must not vote while a voter that may have the only copy is gone.
     private func canVote(_ id: NodeID) -> Bool {
         guard let voter = member(id), voter.fate == .alive else { return false }
+        // A new member that no other has met waits for all initial members, also for one that is lost.
+        let isKnown = members.contains { $0.process?.replica.peerInfo.incarnations[id] != nil }
+        if voter.process?.replica.peerInfo.isWaiting == true, !isKnown, checker.committedIndex < Checker.firstCommitted
+        {
+            return !members.contains { $0.fate == .lost }
+        }
         return voter.process?.replica.raft.awaitedVoters.allSatisfy { member($0)?.fate == .alive } ?? true
     }
 
@@ -163,7 +169,8 @@ extension Simulation {
         members.map { member in
             guard let process = member.process else { return "m\(member.id) \(member.fate)" }
             let replica = process.replica
-            return "m\(member.id) \(replica.serving) \(replica.role) term \(replica.term) leader \(replica.leader ?? 0) applied "
+            return
+                "m\(member.id) \(replica.serving) \(replica.role) term \(replica.term) leader \(replica.leader ?? 0) applied "
                 + "\(replica.machine.appliedIndex) commit \(replica.commitIndex) last \(replica.lastIndex) leases "
                 + "\(replica.machine.leaseCount) waiting \(replica.pendingRequests) voters "
                 + "\(replica.raft.confState.voters)"

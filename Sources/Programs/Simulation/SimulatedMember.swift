@@ -49,7 +49,7 @@ final class MemberProcess {
     var isTurnScheduled = false
     var scheduledWake: Nanoseconds = .max
     var isPaused = false
-    
+
     /// Members whose connections the transport rejects.
     var rejectedPeers: [NodeID] = []
     /// Members to which it connects and whose connections it accepts.

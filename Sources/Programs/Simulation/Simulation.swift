@@ -223,7 +223,8 @@ package final class Simulation {
     }
 
     func takeStateHash(_ member: SimulatedMember) {
-        guard let strict, let process = member.process, !member.backend.state.needsRepair, !process.replica.isRepairing else {
+        guard let strict, let process = member.process, !member.backend.state.needsRepair, !process.replica.isRepairing
+        else {
             return
         }
         let machine = process.replica.machine

@@ -89,7 +89,8 @@ package enum ForceNewCluster {
         let urls = options.initialMembers.first { $0.name == options.name }?.peerURLs ?? []
         let forced = ForcedCluster(
             meta, members: members, survivor: Member(id: id, name: options.name, peerURLs: urls, clientURLs: []),
-            lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: .random(in: 1 ... .max), time: wallClockNanoseconds() / 1_000)
+            lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: .random(in: 1 ... .max),
+            time: wallClockNanoseconds() / 1_000)
         try backend.update { transaction throws(BackendError) in
             for change in forced.changes { try transaction.write(change) }
         }

@@ -14,7 +14,8 @@ package struct ForcedCluster {
     ///   - id: a random number.
     ///   - time: microseconds since 1970.
     package init(
-        _ stored: StoredMeta, members: [Member], survivor: Member, lastIndex: LogIndex, hasLostEntries: Bool, id: UInt64, time: UInt64
+        _ stored: StoredMeta, members: [Member], survivor: Member, lastIndex: LogIndex, hasLostEntries: Bool,
+        id: UInt64, time: UInt64
     ) {
         var own = members.first { $0.id == survivor.id } ?? survivor
         own.name = survivor.name

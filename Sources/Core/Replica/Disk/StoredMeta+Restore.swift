@@ -10,7 +10,8 @@ extension StoredMeta {
     package mutating func raiseRevisionByClock(memberCount: Int, time: UInt64) {
         // Several members are restored at different times, and must all begin with the same revision. Their leader raises it.
         history.owesRevision = memberCount > 1
-        currentRevision = history.owesRevision ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
+        currentRevision =
+            history.owesRevision ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
         scheduledCompactRevision = currentRevision
     }
 
@@ -20,7 +21,9 @@ extension StoredMeta {
         forcedMembershipIndex = 0
         termStarts = TermStarts()
         origin = 0
-        confState = ConfState(voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id))
-            .encoded()
+        confState = ConfState(
+            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
+        )
+        .encoded()
     }
 }

@@ -33,7 +33,8 @@ package struct PeerInfo: Equatable, Sendable {
     /// Whether the two have different histories, or know different data directories for the same member. This one is of `id`.
     package func contradicts(_ other: PeerInfo, as id: NodeID) -> Bool {
         if let history, other.history?.agrees(with: history) == false { return true }
-        return (other.incarnations[id] ?? incarnation) != incarnation || incarnations.conflict(with: other.incarnations) != nil
+        return (other.incarnations[id] ?? incarnation) != incarnation
+            || incarnations.conflict(with: other.incarnations) != nil
     }
 
     /// The incarnation of a data directory. It is derived from the random number in the log, so that older directories

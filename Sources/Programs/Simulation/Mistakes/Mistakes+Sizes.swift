@@ -16,7 +16,9 @@ extension Simulation {
         let victims = all.dropFirst(2).shuffled(using: &faultRandom).prefix(2)
         hold(victims)
         let hasShrunk = wait(atMost: 25 * knobs.electionTimeout) {
-            all.contains { $0.process?.replica.machine.removedMembers.contains { id in all.contains { $0.id == id } } == true }
+            all.contains {
+                $0.process?.replica.machine.removedMembers.contains { id in all.contains { $0.id == id } } == true
+            }
         }
         checker.require(!hasShrunk, "the cluster shrinks, although only two of five members have the size \(size)")
         release(victims)

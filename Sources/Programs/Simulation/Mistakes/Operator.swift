@@ -26,7 +26,9 @@ extension Simulation {
     }
 
     func pass(timeouts: ClosedRange<UInt64>) {
-        pass(faultRandom.within(timeouts.lowerBound * knobs.electionTimeout...timeouts.upperBound * knobs.electionTimeout))
+        pass(
+            faultRandom.within(
+                timeouts.lowerBound * knobs.electionTimeout...timeouts.upperBound * knobs.electionTimeout))
     }
 
     /// Waits until a write that is sent from now on has been acknowledged.
@@ -42,7 +44,8 @@ extension Simulation {
             let current = current
             return current.count == size
                 && current.allSatisfy { member in
-                    member.backend.state.records.count > 1 && member.process?.replica.raft.confState.voters.count == size
+                    member.backend.state.records.count > 1
+                        && member.process?.replica.raft.confState.voters.count == size
                 }
         }
     }
@@ -104,7 +107,8 @@ extension Simulation {
         wantedSize = knobs.initialMembers
         while pods.isEmpty, members.count < wantedSize {
             let new = newMember(isLearner: true)
-            guard change(.add(new), until: { $0.contains(new.id) }), change(.promote(new.id), until: { $0.isVoter(new.id) })
+            guard change(.add(new), until: { $0.contains(new.id) }),
+                change(.promote(new.id), until: { $0.isVoter(new.id) })
             else { return false }
         }
         return awaitCluster(of: wantedSize)

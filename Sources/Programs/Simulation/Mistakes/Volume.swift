@@ -66,11 +66,13 @@ extension Simulation {
             let log = opened.wal
             try log.close()
             if log.snapshot.index > meta.appliedIndex {
-                _ = try SimulatedRecoveryHost(member: member).installSnapshot(index: log.snapshot.index, term: log.snapshot.term)
+                _ = try SimulatedRecoveryHost(member: member).installSnapshot(
+                    index: log.snapshot.index, term: log.snapshot.term)
             }
             let forced = ForcedCluster(
                 member.backend.state.meta, members: member.backend.state.members, survivor: settings(of: member),
-                lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: hostRandom.next(), time: wallClockMicroseconds)
+                lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: hostRandom.next(),
+                time: wallClockMicroseconds)
             member.backend.state.apply(forced.changes)
             member.isTampered = true
         } catch {
@@ -84,10 +86,14 @@ extension Simulation {
     ///   - named: the machines of all members of the new cluster.
     ///   - keepsToken: whether the cluster and its members get the ids of the first bootstrap.
     /// - Returns: the new members. They are down.
-    func restore(_ backup: BackendState, on addresses: [Address], naming named: [Address], keepsToken: Bool) -> [SimulatedMember] {
+    func restore(_ backup: BackendState, on addresses: [Address], naming named: [Address], keepsToken: Bool)
+        -> [SimulatedMember]
+    {
         trace.write(now, "operator: a backup at entry \(backup.appliedIndex) is restored on \(addresses)")
         let voters = named.map { address in
-            Member(id: address + (keepsToken ? 0 : Self.restoredIDs), name: "", peerURLs: [url(of: address)], clientURLs: [])
+            Member(
+                id: address + (keepsToken ? 0 : Self.restoredIDs), name: "", peerURLs: [url(of: address)],
+                clientURLs: [])
         }
         var meta = backup.meta
         (meta.appliedIndex, meta.appliedTerm) = (RaftLog.bootstrap.snapshotIndex, RaftLog.bootstrap.snapshotTerm)
@@ -111,7 +117,8 @@ extension Simulation {
         let metadata = WALMetadata(clusterID: member.clusterID, memberID: member.id, salt: hostRandom.next())
         do {
             try WAL.create(
-                disk: member.disk, directory: Self.walDirectory, configuration: walConfiguration, metadata: metadata, base: base
+                disk: member.disk, directory: Self.walDirectory, configuration: walConfiguration, metadata: metadata,
+                base: base
             ).close()
         } catch {
             checker.fail("member \(member.id) cannot be restored: \(error)")

@@ -25,7 +25,8 @@ extension Simulation {
             checker.fail("a snapshot deletes the acknowledged \(write) on member \(member.id)")
         }
         let old = member.backend.state
-        guard process.replica.isRepairing, !old.needsRepair, let wrong = state.wrongRecord, old.wrongRecord == nil else { return }
+        guard process.replica.isRepairing, !old.needsRepair, let wrong = state.wrongRecord, old.wrongRecord == nil
+        else { return }
         checker.fail("a repair replaces the right record \(wrong) of member \(member.id) by a wrong one")
     }
 
@@ -33,7 +34,8 @@ extension Simulation {
     func checkDeletion(of copy: Remains, keeping kept: Remains?, in pod: SimulatedPod) {
         checker.require(
             copy.appliedIndex <= kept?.appliedIndex ?? 0 && (kept?.past ?? Past([])).continues(copy.past),
-            "p\(pod.index) deletes a copy with entry \(copy.appliedIndex), and keeps one with entry \(kept?.appliedIndex ?? 0)")
+            "p\(pod.index) deletes a copy with entry \(copy.appliedIndex), and keeps one with entry \(kept?.appliedIndex ?? 0)"
+        )
     }
 
     /// A shrink never leaves a damaged database as the only one.
@@ -48,8 +50,10 @@ extension Simulation {
     func checkLostWritesAreReported(by leader: SimulatedMember, _ process: MemberProcess) {
         guard !process.replica.machine.alarms.contains(where: { $0.type == .otherHistory }) else { return }
         let served = past(of: process)
-        for member in members where member.backend.state.revisionBeforeRestore == leader.backend.state.revisionBeforeRestore {
-            guard let copy = member.process.map(past) ?? member.remains?.past, let write = ledger.write(in: copy, missingFrom: served)
+        for member in members
+        where member.backend.state.revisionBeforeRestore == leader.backend.state.revisionBeforeRestore {
+            guard let copy = member.process.map(past) ?? member.remains?.past,
+                let write = ledger.write(in: copy, missingFrom: served)
             else { continue }
             return checker.fail("no alarm says that member \(member.id) has the acknowledged \(write): \(restReport)")
         }
@@ -60,7 +64,8 @@ extension Simulation {
         let running = members.filter(\.isRunning)
         let wrong = running.filter { $0.backend.state.wrongRecord != nil }
         guard !wrong.isEmpty, wrong.count < running.count else { return }
-        checker.require(hasCorruptAlarm, "members \(wrong.map(\.id)) have a wrong record, and no alarm says so: \(restReport)")
+        checker.require(
+            hasCorruptAlarm, "members \(wrong.map(\.id)) have a wrong record, and no alarm says so: \(restReport)")
     }
 
     var hasCorruptAlarm: Bool { members.contains { $0.process?.replica.machine.hasCorruptAlarm == true } }

@@ -22,13 +22,15 @@ extension Simulation {
         let used = member.backend.state.revisionBeforeRestore
         checker.require(
             revision > used && revision < 1 << 53,
-            "member \(member.id) acknowledges revision \(revision); revisions up to \(used) were used before its restore")
+            "member \(member.id) acknowledges revision \(revision); revisions up to \(used) were used before its restore"
+        )
         ledger.acknowledge(operation, revision: revision)
     }
 
     /// A member that answers a linearizable read has the history of its leader.
     func checkRead(on member: SimulatedMember, _ process: MemberProcess) {
-        guard mistake != nil, process.replica.serving == .yes, let id = process.replica.leader, let leader = self.member(id),
+        guard mistake != nil, process.replica.serving == .yes, let id = process.replica.leader,
+            let leader = self.member(id),
             let other = leader.process, other.replica.term == process.replica.term,
             process.admitted.contains(PeerRun(id: id, run: leader.run))
         else { return }
@@ -52,32 +54,40 @@ extension Simulation {
         guard let (leader, term, index) = process.contradiction, message.to == leader, message.term == term,
             case .appendResponse(.accepted(let match)) = message.body
         else { return }
-        checker.require(match < index, "member \(message.from) acknowledges entry \(match), but has another entry at \(index)")
+        checker.require(
+            match < index, "member \(message.from) acknowledges entry \(match), but has another entry at \(index)")
     }
 
     /// A side that has conceded changes no members, and an outdated sole voter does not elect itself.
     func checkLeader(_ member: SimulatedMember, _ process: MemberProcess, _ effects: Effects) {
         let replica = process.replica
         guard replica.role == .leader else { return }
-        checker.require(!process.isOutgrown, "member \(member.id) leads alone, although a peer has told it of a later state")
-        guard process.hasConceded, effects.persist?.entries.contains(where: { $0.kind == .configChange }) == true else { return }
-        checker.require(replica.serving != .otherHistory, "member \(member.id) has conceded, and changes the membership")
+        checker.require(
+            !process.isOutgrown, "member \(member.id) leads alone, although a peer has told it of a later state")
+        guard process.hasConceded, effects.persist?.entries.contains(where: { $0.kind == .configChange }) == true else {
+            return
+        }
+        checker.require(
+            replica.serving != .otherHistory, "member \(member.id) has conceded, and changes the membership")
     }
 
     /// A member whose disk does not respond stops serving within the time of a request. Call it after a turn.
     func checkStall(of member: SimulatedMember, _ process: MemberProcess) {
         let replica = process.replica
-        guard let since = process.stalledSince, now < member.stalledUntil, now > since + knobs.requestTimeout + 2 * knobs.tick,
+        guard let since = process.stalledSince, now < member.stalledUntil,
+            now > since + knobs.requestTimeout + 2 * knobs.tick,
             !replica.isSoleVoter
         else { return }
         if replica.serving == .stalled { marks.add(.stalled) }
-        checker.require(replica.serving != .yes, "member \(member.id) serves, although its disk has stalled since \(since) ns")
+        checker.require(
+            replica.serving != .yes, "member \(member.id) serves, although its disk has stalled since \(since) ns")
     }
 
     /// Of two histories at most one serves. It applies once they have had time to meet.
     func checkOneHistoryServes() {
         let serving = members.compactMap { member in
-            member.servesClients ? member.process.map { (id: member.id, hasLeader: $0.replica.leader != nil, past: past(of: $0)) } : nil
+            member.servesClients
+                ? member.process.map { (id: member.id, hasLeader: $0.replica.leader != nil, past: past(of: $0)) } : nil
         }
         for one in serving where one.hasLeader {
             guard let other = serving.first(where: { $0.past.diverges(from: one.past) }) else { continue }

@@ -14,7 +14,8 @@ extension Simulation {
         let since = now
         let hasSettled = wait(atMost: restLimit) {
             checkOneHistoryServes()
-            return now > since + 5 * knobs.electionTimeout && (!canServe || ledger.lastSuccess > since && havePodsJoined)
+            return now > since + 5 * knobs.electionTimeout
+                && (!canServe || ledger.lastSuccess > since && havePodsJoined)
         }
         checker.require(hasSettled, "a quorum of one history runs, but it does not recover: \(restReport)")
         // Hashes are compared once a second, and an alarm takes a round trip.
@@ -30,7 +31,8 @@ extension Simulation {
             && members.contains { member in
                 guard let process = member.process, !hasConcededToFork(process) else { return false }
                 let voters = process.replica.raft.confState.voters
-                return voters.count { self.member($0)?.process.map { isOneHistory(process, $0) } == true } > voters.count / 2
+                return voters.count { self.member($0)?.process.map { isOneHistory(process, $0) } == true } > voters
+                    .count / 2
             }
     }
 
@@ -57,7 +59,9 @@ extension Simulation {
     private var havePodsJoined: Bool {
         guard let leader = servingLeader?.process else { return pods.isEmpty }
         return pods.prefix(wantedSize).allSatisfy { pod in
-            guard let process = pod.member?.process else { return pod.former.map { $0.clusterID != leader.clusterID } ?? false }
+            guard let process = pod.member?.process else {
+                return pod.former.map { $0.clusterID != leader.clusterID } ?? false
+            }
             return leader.replica.raft.confState.isVoter(process.replica.raft.id) || !isOneHistory(leader, process)
         }
     }
