@@ -5,16 +5,6 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 
-/// The data directory of a member that has ended for good.
-struct Remains {
-    var clusterID: UInt64
-    /// What the member has recorded about it; nil if it is damaged or unusable.
-    var history: HistorySummary?
-    /// What it really holds.
-    var appliedIndex: LogIndex
-    var past: Past
-}
-
 extension Simulation {
     func evict(_ member: SimulatedMember, _ process: MemberProcess, as fate: SimulatedMember.Fate) {
         let replica = process.replica

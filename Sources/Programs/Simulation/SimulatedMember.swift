@@ -116,7 +116,7 @@ final class SimulatedMember {
     let initialMembers: [Member]
     /// Whether it was added as a learner.
     let isLearner: Bool
-    private(set) var disk = SimulatedDisk()
+    var disk = SimulatedDisk()
     private(set) var backend = SimulatedBackend()
     var snapshots: [SimulatedSnapshot] = []
     var fate = Fate.alive
@@ -169,13 +169,6 @@ final class SimulatedMember {
         backend.state = .lost
     }
 
-    /// Gives an emptied member the contents of a volume.
-    func load(_ volume: Volume) {
-        disk = volume.disk.copy()
-        backend.state = volume.state
-        snapshots = volume.snapshots
-        mirror = volume.mirror
-    }
 }
 
 /// Receives the response to one operation. Called once, or never if the process ends.

@@ -1,0 +1,113 @@
+// What an operator can do to the volume of a machine.
+
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
+
+extension Simulation {
+    /// A restore with another token gives each member the id `restoredIDs + address`.
+    static let restoredIDs: NodeID = 1 << 32
+
+    /// Stops the process at an address, and deletes all data there.
+    func wipe(_ address: Address) {
+        trace.write(now, "operator: the volume of machine \(address) is replaced")
+        for member in members where member.address == address {
+            member.fate = .lost
+            if member.isRunning { stop(member, losesPower: true) }
+            member.emptyDisk()
+            member.remains = nil
+        }
+        pod(at: address)?.loseVolume()
+    }
+
+    /// Empties a machine for a member, which stays down until it is released.
+    func install(_ member: SimulatedMember) {
+        wipe(member.address)
+        if self.member(member.id) == nil { members.append(member) }
+        (member.fate, member.isHeldDown, member.isTampered) = (.alive, true, true)
+        pod(at: member.address)?.member = member
+    }
+
+    /// Puts a copy of a volume on a member's machine.
+    func attach(_ volume: Volume, to member: SimulatedMember) {
+        install(member)
+        member.disk = volume.disk.copy()
+        member.backend.state = volume.state
+        member.snapshots = volume.snapshots
+        member.mirror = volume.mirror
+    }
+
+    /// Makes a member the only one of its cluster, as Node/ForceNewCluster.swift does.
+    func force(_ member: SimulatedMember) {
+        trace.write(now, "operator: m\(member.id) is forced")
+        hold([member])
+        member.disk.fault = nil
+        do {
+            let meta = member.backend.state.meta
+            let opened = try OpenedLog(
+                disk: member.disk, directory: Self.walDirectory, memberDirectory: "/", configuration: walConfiguration,
+                applied: WALSnapshot(index: meta.appliedIndex, term: meta.appliedTerm), keepFrom: meta.appliedIndex,
+                discardsDamage: true)
+            let log = opened.wal
+            try log.close()
+            if log.snapshot.index > meta.appliedIndex {
+                _ = try SimulatedRecoveryHost(member: member).installSnapshot(
+                    index: log.snapshot.index, term: log.snapshot.term)
+            }
+            let forced = ForcedCluster(
+                member.backend.state.meta, members: member.backend.state.members, survivor: settings(of: member),
+                lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: hostRandom.next(),
+                time: wallClockMicroseconds)
+            member.backend.state.apply(forced.changes)
+            member.isTampered = true
+        } catch {
+            checker.fail("member \(member.id) cannot be forced: \(error)")
+        }
+    }
+
+    /// Restores a backup on some machines, as Backup/Snapshot/SnapshotRestore.swift does on each.
+    ///
+    /// - Parameters:
+    ///   - named: the machines of all members of the new cluster.
+    ///   - keepsToken: whether the cluster and its members get the ids of the first bootstrap.
+    /// - Returns: the new members. They are down.
+    func restore(_ backup: BackendState, on addresses: [Address], naming named: [Address], keepsToken: Bool)
+        -> [SimulatedMember]
+    {
+        trace.write(now, "operator: a backup at entry \(backup.appliedIndex) is restored on \(addresses)")
+        let voters = named.map { address in
+            Member(
+                id: address + (keepsToken ? 0 : Self.restoredIDs), name: "", peerURLs: [url(of: address)],
+                clientURLs: [])
+        }
+        var meta = backup.meta
+        (meta.appliedIndex, meta.appliedTerm) = (RaftLog.bootstrap.snapshotIndex, RaftLog.bootstrap.snapshotTerm)
+        meta.raiseRevisionByClock(memberCount: voters.count, time: wallClockMicroseconds)
+        meta.begin(meta.history.restored(), members: voters)
+        var state = backup
+        state.revisionBeforeRestore = ledger.highestRevision
+        for bucket in [StateBucket.members, .membersRemoved, .alarm] { state.clear(bucket) }
+        state.apply(voters.map(StoredState.member) + meta.changes)
+        return zip(named, voters).filter { addresses.contains($0.0) }.map { address, voter in
+            let member = member(voter.id) ?? SimulatedMember(id: voter.id, initialMembers: voters, address: address)
+            install(member)
+            member.clusterID = keepsToken ? 1 : 2
+            member.backend.state = state
+            createLog(of: member, base: WALSnapshot(index: meta.appliedIndex, term: meta.appliedTerm))
+            return member
+        }
+    }
+
+    private func createLog(of member: SimulatedMember, base: WALSnapshot) {
+        let metadata = WALMetadata(clusterID: member.clusterID, memberID: member.id, salt: hostRandom.next())
+        do {
+            try WAL.create(
+                disk: member.disk, directory: Self.walDirectory, configuration: walConfiguration, metadata: metadata,
+                base: base
+            ).close()
+        } catch {
+            checker.fail("member \(member.id) cannot be restored: \(error)")
+        }
+    }
+}
