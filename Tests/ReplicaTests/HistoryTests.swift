@@ -49,9 +49,26 @@ import Testing
         #expect(log([], end: 1).isOlder(than: forced), "although its clock was behind")
     }
 
+    @Test func anEntryThatACrashLeftUnappliedMayHaveBeenAcknowledged() {
+        var forced = log([(2, 2), (15, 3), (21, 4)], end: 90)
+        forced.identity = forced.identity.forced(at: 20, id: 8, time: 50)
+        var (ahead, deposed) = (log([(2, 2), (15, 3)], end: 20), log([(2, 2)], end: 14))
+        (ahead.lastIndex, ahead.lastTerm) = (21, 3)
+        (deposed.lastIndex, deposed.lastTerm) = (30, 2)
+        #expect(!forced.contains(ahead) && forced.contains(deposed))
+    }
+
+    @Test func aSoleVoterThatOnlyElectedItselfHasNoWritesOfItsOwn() {
+        var alone = log([(2, 2), (11, 3)], end: 11, leader: 2)
+        let grown = log([(2, 2), (11, 3)], end: 60)
+        #expect(alone.hasOtherEntries(than: grown) && alone.hasOnlyBegunTerms(beside: grown))
+        alone.stateHash = 5
+        #expect(!alone.hasOnlyBegunTerms(beside: grown))
+    }
+
     @Test func aSummarySurvivesItsEncoding() {
         var summary = log([(2, 2), (11, 3)], end: 14)
-        summary.identity = HistoryIdentity().forced(at: 3, id: .max, time: 9).restored()
+        summary.identity = HistoryIdentity().forced(at: 3, id: .max, time: 9).restored(from: [4, 5])
         summary.identity.owesRevision = true
         #expect(summary.encoded.withUnsafeBytes(HistorySummary.init(decoding:)) == summary)
     }
@@ -95,6 +112,8 @@ import Testing
         #expect(!isCopy(as: member("b", "http://a")) && !isCopy(as: member("a", "http://b")))
         #expect(isCopy(as: member("b", "http://b")))
         #expect(!isCopy(as: member("b", "http://b"), isAlone: true))
+        let moved = ["b", "c"].map { WantedMembers.Entry(name: $0, peerURLs: ["http://\($0)"]) }
+        #expect(!isCopy(as: member("b", "http://b"), listed: moved))
         #expect(isCopy(as: member("b", "http://b"), isAlone: true, listed: [.init(name: "a", peerURLs: ["http://a"])]))
     }
 

@@ -10,7 +10,8 @@ extension Replica {
             raft.isHalted == isRepairing, "Raft is halted: \(raft.isHalted), but a repair runs: \(isRepairing)")
         precondition(
             raft.snapshotBeingInstalled == installing?.metadata,
-            "Raft installs \(String(describing: raft.snapshotBeingInstalled)), the replica \(String(describing: installing))")
+            "Raft installs \(String(describing: raft.snapshotBeingInstalled)), the replica \(String(describing: installing))"
+        )
         precondition(
             awaitsSnapshot || machine.appliedIndex == raft.appliedIndex,
             "the state is at entry \(machine.appliedIndex), Raft has applied \(raft.appliedIndex)")

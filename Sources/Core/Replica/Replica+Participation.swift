@@ -10,6 +10,12 @@ extension Replica {
     /// What this member sends to its peers in its Hello.
     package var peerInfo: PeerInfo { participation.peerInfo }
 
+    /// What this member's state and log show about its past; nil while it has no state.
+    package var historySummary: HistorySummary? { machine.historySummary(with: raft.log) }
+
+    /// The peer URLs of the members of other histories that this one has met recently.
+    package var rivalURLs: [String] { participation.rivalURLs }
+
     /// Whether this member serves clients.
     package var serving: Serving {
         if participation.isEvicted { return .evicted }
@@ -33,7 +39,7 @@ extension Replica {
     var view: MemberView {
         MemberView(
             own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
-            lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: machine.historySummary,
+            lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: historySummary,
             newestCommandInUse: newestCommandInUse, wanted: management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
@@ -84,7 +90,7 @@ extension Replica {
     /// Tells the peers what this member has applied. Needed after the entries that decide whether two members agree: the
     /// first of a term or of a history, and membership changes.
     func announceHistory() {
-        let summary = machine.historySummary
+        let summary = historySummary
         announce { $0.history = summary }
     }
 
@@ -173,7 +179,7 @@ extension Replica {
     /// Runs at each tick of a leader.
     func recordHistory(_ now: UInt64) {
         guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, allKnowHistories,
-            let history = machine.historySummary
+            let history = historySummary
         else { return }
         let lastCheck = nextHistoryProposal &- min(nextHistoryProposal, configuration.electionNanoseconds)
         nextHistoryProposal = now &+ configuration.electionNanoseconds

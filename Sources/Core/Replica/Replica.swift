@@ -131,7 +131,7 @@ package final class Replica {
         var peerInfo = peerInfo
         peerInfo.newestCommand = Command.Kind.newest
         peerInfo.membershipIndex = raft.appliedIndex
-        peerInfo.history = machine.historySummary
+        peerInfo.history = machine.historySummary(with: raft.log)
         peerInfo.standing.isUnused = machine.isUnused
         peerInfo.standing.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
         management.wanted = configuration.wantedMembers

@@ -9,7 +9,7 @@ extension Simulation {
     func evict(_ member: SimulatedMember, _ process: MemberProcess, as fate: SimulatedMember.Fate) {
         let replica = process.replica
         let isEmpty = replica.lastIndex == 0 && replica.machine.appliedIndex == 0
-        let history = replica.isDamaged ? nil : isEmpty ? HistorySummary() : replica.machine.historySummary
+        let history = replica.isDamaged ? nil : isEmpty ? HistorySummary() : replica.historySummary
         member.remains = Remains(
             clusterID: process.clusterID, history: history, appliedIndex: replica.machine.appliedIndex,
             past: past(of: process))

@@ -42,10 +42,13 @@ final class PeerSurvey {
     private func ask(_ settings: NodeConfiguration, includesSpares: Bool) -> EventLoopFuture<Void> {
         nextRound = monotonicNanoseconds() &+ Self.intervalNanoseconds
         let wanted = settings.cluster.wantedMembers
-        let listed = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
+        let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
+        // The other side stops dialling this member once it has removed it.
+        let rivals = node.status.serving == .otherHistory ? node.status.rivalURLs.withLock { $0 } : []
+        let listed = named + rivals
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
         let own = identity.peerURLs + node.options.ownPeerURLs
-        let urls = (listed + spares).filter { !own.contains($0) }
+        let urls = Set(listed + spares).subtracting(own).sorted()
         return requester.survey(urls, as: identity).map { [node] responses in
             for response in responses {
                 var hello = response.hello

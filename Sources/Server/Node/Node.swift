@@ -427,18 +427,22 @@ package typealias PluginsHandler = @Sendable (PluginState) -> Void
 private final class OpenDirectory: @unchecked Sendable {
     // Unchecked: `Node.stop` closes it after all threads have ended; nothing else uses it.
     private let directory: DataDirectory
-    private let machine: StateMachine
+    private let replica: Replica
     private let index: SavedIndex
 
-    init(_ opened: OpenedData) { (directory, machine, index) = (opened.directory, opened.machine, opened.savedIndex) }
+    init(_ opened: OpenedData) {
+        directory = opened.directory
+        replica = opened.recovered.replica
+        index = opened.savedIndex
+    }
 
     var damagedDatabases: DamagedDatabases { DamagedDatabases(directory) }
 
-    var history: HistorySummary { machine.historySummary ?? HistorySummary() }
+    var history: HistorySummary { replica.historySummary ?? HistorySummary() }
 
     /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.
     func close(isDamaged: Bool) {
-        if !isDamaged { index.save(machine) }
+        if !isDamaged { index.save(replica.machine) }
         try? directory.close()
     }
 }

@@ -98,6 +98,8 @@ import Synchronization
     private let secondsWithoutTurn = Atomic<UInt64>(0)
     /// How often this member has begun to serve nothing.
     package let outages = Atomic<UInt64>(0)
+    /// See `Replica.rivalURLs`. Current only while this member has conceded.
+    package let rivalURLs = Mutex<[String]>([])
     /// See `Replica.advice`.
     package let advice = Mutex<String?>(nil)
     /// The plugins that all members share, at least as new as every response that this member has given.
@@ -149,7 +151,9 @@ import Synchronization
     /// Call it last: a client that is served again must find the users and plugins of the new state.
     func publishServing(_ replica: Replica) {
         secondsWithoutTurn.store(0, ordering: .relaxed)
-        set(replica.serving)
+        let state = replica.serving
+        if state == .otherHistory { rivalURLs.withLock { $0 = replica.rivalURLs } }
+        set(state)
     }
 
     /// Counts checks and not time, so a process that was paused as a whole does not look stalled.

@@ -66,7 +66,8 @@ struct OpenedData {
                     the member has been permanently removed from the cluster, and cannot return with the id \
                     \(String(recovered.wal.metadata.memberID, radix: 16)); remove "\(options.dataDirectory)" and add the member again
                     """,
-                rejoin: .removed(clusterID, history: recovered.replica.isDamaged ? nil : machine.historySummary))
+                rejoin: .removed(
+                    clusterID, history: recovered.replica.isDamaged ? nil : recovered.replica.historySummary))
         }
     }
 

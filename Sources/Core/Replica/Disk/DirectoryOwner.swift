@@ -2,8 +2,9 @@ import MoonraftStateMachine
 
 /// Tells a member's own data directory from the copy of another member's, such as a cloned volume.
 enum DirectoryOwner {
-    /// Whether the directory of `stored` must not run with these settings. A member may change its name or its peer URLs,
-    /// but not both at once. Only a member that is alone may, unless its settings say that the old ones are another's.
+    /// Whether the directory of `stored` must not run with these settings. A member may change its name or its peer URLs.
+    /// It may change both at once only if the old ones cannot be another member's: the settings do not name them, and the
+    /// member is alone or its settings list the cluster.
     ///
     /// - Parameters:
     ///   - own: the name and peer URLs in the settings.
@@ -13,6 +14,6 @@ enum DirectoryOwner {
             name == stored.name || peerURLs.contains(where: stored.peerURLs.contains)
         }
         if matches(own.name, own.peerURLs) { return false }
-        return !isAlone || listed.contains { matches($0.name, $0.peerURLs) }
+        return listed.contains { matches($0.name, $0.peerURLs) } || (!isAlone && listed.count <= 1)
     }
 }

@@ -35,3 +35,12 @@ struct MemberView {
         return "member \(String(id, radix: 16))" + (name.isEmpty ? "" : " (\(name))")
     }
 }
+
+extension StateMachine {
+    func historySummary(with log: RaftLog) -> HistorySummary? {
+        var summary = historySummary
+        summary?.lastIndex = log.lastIndex
+        summary?.lastTerm = log.lastTerm
+        return summary
+    }
+}

@@ -37,6 +37,7 @@ struct Participation {
     /// False while another history goes on in place of this one.
     var mayServe: Bool { rivals.mayServe }
     var hasRivals: Bool { !rivals.all.isEmpty }
+    var rivalURLs: [String] { rivals.all.flatMap(\.peerURLs) }
 
     /// The members for which this new voter has been waiting for a while; nil if there are none.
     var overdueMembers: [NodeID]? { wait?.isReported == true ? wait?.awaited : nil }
@@ -127,7 +128,10 @@ struct Participation {
             // It has to dial again. Each attempt then shows both sides that the other one still runs.
             if check.hello.handshake == nil { decision.effects.append(.disconnect(rival.id)) }
         }
-        if check.acceptsRemoval(by: rival) {
+        if check.isOutdated(beside: rival) {
+            decision.effects += leave(
+                check.view.outgrownDirectory(reportedBy: rival.id, appliedIndex: rival.history?.appliedIndex ?? 0))
+        } else if check.acceptsRemoval(by: rival) {
             decision.effects += leave(
                 "the member has been permanently removed from the cluster; reported by \(rival.name)")
         }

@@ -20,7 +20,7 @@ struct PeerCheck {
         }
         let isRelated = theirs.history?.identity.isRelated(to: history.identity) == true
         if hello.isOfOtherCluster {
-            if isRelated { return .fork }
+            if isRelated || isOneRestoredFromTheOther { return .fork }
             // Any cluster may dial an address that one of its members once had.
             return view.wanted?.allURLs.contains(where: hello.peerURLs.contains) == true ? .beginning : nil
         }
@@ -30,6 +30,20 @@ struct PeerCheck {
         }
         if directoryMismatch != nil { return .beginning }
         return theirs.history?.hasOtherEntries(than: history) == true ? .entries : nil
+    }
+
+    /// Recognizes a parent that has no id, because an earlier release or etcd has made the backup.
+    private var isOneRestoredFromTheOther: Bool {
+        let theirMembers = theirs.incarnations.entries.map(\.id)
+        return view.history?.identity.parentMembers.contains(where: theirMembers.contains) == true
+            || theirs.history?.identity.parentMembers.contains { view.member($0) != nil } == true
+    }
+
+    /// Whether this sole voter has elected itself on an old volume, and no client has written to it.
+    func isOutdated(beside rival: Rival) -> Bool {
+        guard view.isSoleVoter, rival.conflict == .entries, rival.standing.activeVoters > 1, let theirs = rival.history
+        else { return false }
+        return view.history?.hasOnlyBegunTerms(beside: theirs) == true
     }
 
     /// Whether the peer knows that this member's id has taken part with another data directory.
@@ -101,7 +115,7 @@ struct PeerCheck {
             id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
             isOfSameCluster: !hello.isOfOtherCluster, standing: standing, history: theirs.history,
             isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
-            isVoter: view.confState.isVoter(peer))
+            isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs)
     }
 
     /// Whether this member obeys a rival that says that it was removed. A side that can work never does. And the word of a

@@ -27,13 +27,15 @@ struct Rival: Equatable {
     var seenAt: UInt64
     /// Whether its id is a voter of this member's membership.
     var isVoter = false
+    var peerURLs: [String] = []
 
     /// Whether the rival holds writes that the operator may not know to be missing. A restore drops the later writes of its
     /// parent on purpose, so of other clusters only a restored one counts, and only if it has accepted writes.
     func hasWrites(missingFrom own: HistorySummary) -> Bool {
         guard let history, !standing.isUnused else { return false }
-        if isOfSameCluster { return !own.contains(history) }
-        return conflict == .fork && !isOlder && history.identity.id != 0 && history.revision > history.identity.firstRevision
+        if isOfSameCluster { return !own.contains(history) && !history.hasOnlyBegunTerms(beside: own) }
+        return conflict == .fork && !isOlder && history.identity.id != 0
+            && history.revision > history.identity.firstRevision
     }
 
     /// Whether this member's side has the quorum that the rival would need. A deposed leader counts its voters for a while, and

@@ -5,7 +5,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 
 extension StateMachine {
-    /// Nil while this member has no state.
+    /// Nil while this member has no state. The replica adds the end of the log.
     package var historySummary: HistorySummary? {
         guard appliedIndex > 0 else { return nil }
         var summary = HistorySummary()
@@ -14,6 +14,7 @@ extension StateMachine {
         summary.appliedIndex = appliedIndex
         summary.appliedTerm = appliedTerm
         summary.revision = store.currentRevision
+        summary.stateHash = runningHash
         return summary
     }
 
@@ -21,7 +22,9 @@ extension StateMachine {
     func noteTermStart(index: UInt64, term: UInt64, data: [UInt8]) {
         guard appliedIndex > 0, index == appliedIndex + 1 else { return }
         let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
-        termStarts.append(TermStarts.Start(index: index, term: term, previousTerm: appliedTerm, checksum: checksum))
+        termStarts.append(
+            TermStarts.Start(
+                index: index, term: term, previousTerm: appliedTerm, checksum: checksum, stateHash: runningHash))
     }
 
     /// Applies {1 id, 2 time}. Each leader may propose one, and only the first has an effect.

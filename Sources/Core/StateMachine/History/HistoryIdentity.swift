@@ -5,7 +5,7 @@
 // history begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
 //
 // Stored as a protobuf message: {1 id, 2 cause, 3 beganAt, 4 ancestors*, 5 forkIndex, 6 owesRevision,
-// 7 firstRevision}.
+// 7 firstRevision, 8 parentMembers*}.
 
 import MoonraftKVCodec
 
@@ -18,7 +18,7 @@ package struct HistoryIdentity: Equatable, Sendable {
         case bootstrap, restore, etcdImport, force
     }
 
-    /// Older ancestors are forgotten.
+    /// Older ancestors, and further members of a parent, are forgotten.
     static let maxAncestors = 16
 
     /// Random; 0 until the first leader has assigned it, and for `Cause.unknown`.
@@ -28,6 +28,8 @@ package struct HistoryIdentity: Equatable, Sendable {
     package private(set) var beganAt: UInt64 = 0
     /// The ids of the histories that this one has forked from, the parent first.
     package private(set) var ancestors: [UInt64] = []
+    /// After a restore: members of the cluster that made the backup. They identify a parent that has no id.
+    package private(set) var parentMembers: [UInt64] = []
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
     /// The store's revision when the first leader assigned the id.
@@ -42,7 +44,13 @@ package struct HistoryIdentity: Equatable, Sendable {
     package var isPending: Bool { (id == 0 && cause != .unknown) || owesRevision }
 
     /// The history that a restore of this one's backup begins.
-    package func restored() -> HistoryIdentity { child(.restore) }
+    ///
+    /// - Parameter members: the ids of the members in the backup.
+    package func restored(from members: [UInt64] = []) -> HistoryIdentity {
+        var child = child(.restore)
+        child.parentMembers = Array(members.prefix(Self.maxAncestors))
+        return child
+    }
 
     /// The history that a member begins when it continues alone with a log that ends at `index`.
     ///
@@ -98,6 +106,7 @@ extension HistoryIdentity {
         writer.uint64(5, forkIndex)
         writer.bool(6, owesRevision)
         writer.int64(7, firstRevision)
+        for member in parentMembers { writer.uint64(8, member) }
         return writer.bytes
     }
 
@@ -116,6 +125,9 @@ extension HistoryIdentity {
                 case 5: forkIndex = try reader.uint64(tag)
                 case 6: owesRevision = try reader.bool(tag)
                 case 7: firstRevision = try reader.int64(tag)
+                case 8:
+                    guard parentMembers.count < Self.maxAncestors else { return nil }
+                    parentMembers.append(try reader.uint64(tag))
                 default: try reader.skip(tag)
                 }
             }

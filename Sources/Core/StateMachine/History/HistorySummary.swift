@@ -2,7 +2,8 @@ import MoonraftKVCodec
 
 /// What a copy of the data shows about its past. Members compare these before they exchange anything else.
 ///
-/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm, 5 revision}.
+/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm, 5 revision,
+/// 6 stateHash, 7 lastIndex, 8 lastTerm}.
 package struct HistorySummary: Equatable, Sendable {
     package var identity = HistoryIdentity()
     package var termStarts = TermStarts()
@@ -11,6 +12,11 @@ package struct HistorySummary: Equatable, Sendable {
     package var appliedTerm: UInt64 = 0
     /// The store's revision after that entry.
     package var revision: Int64 = 0
+    /// The running hash after that entry.
+    package var stateHash: UInt32 = 0
+    /// The end of its log; 0 if that is not known.
+    package var lastIndex: UInt64 = 0
+    package var lastTerm: UInt64 = 0
 
     /// The summary of a copy without data.
     package init() {}
@@ -19,7 +25,8 @@ package struct HistorySummary: Equatable, Sendable {
     package func hasOtherEntries(than other: HistorySummary) -> Bool {
         // Members send their Hello up to once a second, and nearly always have the same term starts.
         guard termStarts != other.termStarts else {
-            return contradicts((other.appliedIndex, other.appliedTerm)) || other.contradicts((appliedIndex, appliedTerm))
+            return contradicts((other.appliedIndex, other.appliedTerm))
+                || other.contradicts((appliedIndex, appliedTerm))
         }
         return termStarts.differs(from: other.termStarts) || other.knownEntries.contains(where: contradicts)
     }
@@ -38,13 +45,34 @@ package struct HistorySummary: Equatable, Sendable {
         identity.isSame(as: other.identity) && !hasOtherEntries(than: other)
     }
 
-    /// Whether this copy has every entry that the other one has applied. Both must have the same cluster id.
+    /// Whether this copy has every entry of the other one that may have been acknowledged. After a crash, those include
+    /// entries that the other one has not applied. Both must have the same cluster id.
     package func contains(_ other: HistorySummary) -> Bool {
-        let isForcedFromOther = identity.cause == .force && identity.ancestors.first == other.identity.id
-        guard identity.isSame(as: other.identity) || isForcedFromOther, !hasOtherEntries(than: other) else {
-            return false
+        if hasOtherEntries(than: other) { return false }
+        let end: (index: UInt64, term: UInt64) =
+            other.lastIndex > other.appliedIndex
+            ? (other.lastIndex, other.lastTerm) : (other.appliedIndex, other.appliedTerm)
+        if identity.isSame(as: other.identity) { return end.index <= appliedIndex && !contradicts(end) }
+        guard identity.cause == .force, identity.ancestors.first == other.identity.id else { return false }
+        // As in an election: the log that was forced must have been at least as up to date.
+        let forkTerm = termStarts.starts.first { $0.index > identity.forkIndex }?.previousTerm ?? appliedTerm
+        return other.appliedIndex <= identity.forkIndex && (end.term, end.index) <= (forkTerm, identity.forkIndex)
+    }
+
+    /// Whether this copy has left the other one's log, but has changed no data since. A sole voter does that when it elects
+    /// itself on an old volume.
+    package func hasOnlyBegunTerms(beside other: HistorySummary) -> Bool {
+        guard identity.isSame(as: other.identity), lastIndex <= appliedIndex else { return false }
+        return termStarts.starts.indices.contains { position in
+            let start = termStarts.starts[position]
+            guard start.stateHash == stateHash else { return false }
+            var before = HistorySummary()
+            before.identity = identity
+            before.termStarts = termStarts.first(position)
+            before.appliedIndex = start.index &- 1
+            before.appliedTerm = start.previousTerm
+            return other.contains(before)
         }
-        return other.appliedIndex <= (identity.isSame(as: other.identity) ? appliedIndex : identity.forkIndex)
     }
 
     /// The order of two copies that disagree; a tie-break that both sides compute alike.
@@ -66,6 +94,9 @@ extension HistorySummary {
         writer.uint64(3, appliedIndex)
         writer.uint64(4, appliedTerm)
         writer.int64(5, revision)
+        writer.uint64(6, UInt64(stateHash))
+        writer.uint64(7, lastIndex)
+        writer.uint64(8, lastTerm)
         return writer.bytes
     }
 
@@ -84,6 +115,9 @@ extension HistorySummary {
                 case 3: appliedIndex = try reader.uint64(tag)
                 case 4: appliedTerm = try reader.uint64(tag)
                 case 5: revision = try reader.int64(tag)
+                case 6: stateHash = UInt32(truncatingIfNeeded: try reader.uint64(tag))
+                case 7: lastIndex = try reader.uint64(tag)
+                case 8: lastTerm = try reader.uint64(tag)
                 default: try reader.skip(tag)
                 }
             }

@@ -5,7 +5,7 @@
 // so these are two logs: a majority has forgotten A's entries. Such a majority can also elect a second leader for
 // term 2. The checksums then differ, because each leader begins its term with an entry that holds a random number.
 //
-// Stored as a protobuf message: {1 starts* {1 index, 2 term, 3 previousTerm, 4 checksum}}.
+// Stored as a protobuf message: {1 starts* {1 index, 2 term, 3 previousTerm, 4 checksum, 5 stateHash}}.
 
 import MoonraftKVCodec
 
@@ -18,6 +18,12 @@ package struct TermStarts: Equatable, Sendable {
         var previousTerm: UInt64
         /// CRC32C of its command.
         var checksum: UInt32
+        /// The running hash before it. That describes the data and not the log, so it may differ between members.
+        var stateHash: UInt32 = 0
+
+        func isSameEntry(as other: Start) -> Bool {
+            (index, term, previousTerm, checksum) == (other.index, other.term, other.previousTerm, other.checksum)
+        }
     }
 
     /// A member that was away for more elections cannot be compared.
@@ -38,12 +44,19 @@ package struct TermStarts: Equatable, Sendable {
         starts.flatMap { [($0.index &- 1, $0.previousTerm), ($0.index, $0.term)] }
     }
 
+    /// The oldest `count` of them.
+    func first(_ count: Int) -> TermStarts {
+        var older = self
+        older.starts.removeLast(starts.count - count)
+        return older
+    }
+
     /// Whether all of them can be in a log that ends with this entry.
     func precede(index: UInt64, term: UInt64) -> Bool { starts.allSatisfy { $0.index <= index && $0.term <= term } }
 
     /// Whether the two begin a term with different entries.
     func differs(from other: TermStarts) -> Bool {
-        starts.contains { own in other.starts.contains { $0.term == own.term && $0 != own } }
+        starts.contains { own in other.starts.contains { $0.term == own.term && !$0.isSameEntry(as: own) } }
     }
 }
 
@@ -56,6 +69,7 @@ extension TermStarts {
                 $0.uint64(2, start.term)
                 $0.uint64(3, start.previousTerm)
                 $0.uint64(4, UInt64(start.checksum))
+                $0.uint64(5, UInt64(start.stateHash))
             }
         }
         return writer.bytes
@@ -88,6 +102,7 @@ extension TermStarts.Start {
             case 2: term = try reader.uint64(tag)
             case 3: previousTerm = try reader.uint64(tag)
             case 4: checksum = UInt32(truncatingIfNeeded: try reader.uint64(tag))
+            case 5: stateHash = UInt32(truncatingIfNeeded: try reader.uint64(tag))
             default: try reader.skip(tag)
             }
         }

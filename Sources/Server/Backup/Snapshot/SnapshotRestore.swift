@@ -114,7 +114,7 @@ package struct SnapshotRestore {
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
-        member.history = meta.history.restored()
+        member.history = meta.history.restored(from: ConfState(stored: meta.confState)?.members ?? [])
         if !commands.isEmpty {
             // All members get the same entries, so they count as committed.
             member.entries = commands.map { (meta.appliedTerm, $0) }
