@@ -107,13 +107,16 @@ import Testing
             Member(id: 1, name: name, peerURLs: [url], clientURLs: [])
         }
         func isCopy(as own: Member, isAlone: Bool = false, listed: [WantedMembers.Entry] = []) -> Bool {
-            DirectoryOwner.isCopy(member("a", "http://a"), isAlone: isAlone, runningAs: own, listed: listed)
+            DirectoryOwner.isCopy(
+                member("a", "http://a"), others: isAlone ? [] : [member("c", "http://c")], runningAs: own,
+                listed: listed)
         }
         #expect(!isCopy(as: member("b", "http://a")) && !isCopy(as: member("a", "http://b")))
         #expect(isCopy(as: member("b", "http://b")))
         #expect(!isCopy(as: member("b", "http://b"), isAlone: true))
         let moved = ["b", "c"].map { WantedMembers.Entry(name: $0, peerURLs: ["http://\($0)"]) }
         #expect(!isCopy(as: member("b", "http://b"), listed: moved))
+        #expect(isCopy(as: member("c", "http://c"), listed: moved))
         #expect(isCopy(as: member("b", "http://b"), isAlone: true, listed: [.init(name: "a", peerURLs: ["http://a"])]))
     }
 
@@ -187,6 +190,17 @@ import Testing
         #expect(try cluster.ticks { replica.serving == .stalled } == 71)
         replica.handle(.persisted(sequence: batch.sequence), now: cluster.now)
         #expect(replica.serving == .yes)
+    }
+
+    @Test func aLeaderWhoseBackendHangsHandsOverWhenItCanTakeNoMoreWrites() throws {
+        let cluster = try Cluster.led { $0.replica.maxPendingBytes = 1 }
+        let leader = try cluster.replica(1)
+        try cluster.put("a", by: 1)
+        _ = leader.commitBackend(cluster.now)
+        leader.effects.commit = nil
+        #expect(try cluster.put("b", by: 1).rejection == .tooManyRequests)
+        try cluster.pass(ticks: 75)
+        #expect(try leader.serving == .stalled && leader.role == .follower && cluster.put("b", by: 2).wasApplied)
     }
 
     @Test func aClusterThatWaitsForAMigrationTakesNoWriteFromAnybody() throws {

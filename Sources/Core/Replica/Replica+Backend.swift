@@ -89,7 +89,7 @@ extension Replica {
             backend.commitWaiters.removeAll()
             return false
         }
-        backend.frozen(withDeletions: !pending.deletedRevisions.isEmpty)
+        backend.frozen(withDeletions: !pending.deletedRevisions.isEmpty, now: now)
         backend.compaction?.records += pending.deletedRevisions.count
         if !backend.isCompacting {
             backend.compaction?.isCommitting = true

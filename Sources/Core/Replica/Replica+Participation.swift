@@ -29,11 +29,14 @@ extension Replica {
         return machine.isUnused ? .forming : .yes
     }
 
-    /// Whether the log has been waiting for the disk for longer than a request may take. Entries are applied only when
-    /// they are durable here. The clients of a sole voter have nowhere else to go.
-    private var isStalled: Bool {
-        guard let oldest = persistStarted.first, !isSoleVoter else { return false }
-        return lastTick > oldest.at &+ configuration.requestTimeoutMilliseconds &* 1_000_000
+    /// Whether the disk has held this member up for longer than a request may take. Entries are applied only when they are
+    /// durable in the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
+    /// voter have nowhere else to go.
+    var isStalled: Bool {
+        let isBacklogFull = backend.pendingBytes > configuration.maxPendingBytes
+        guard let since = (isBacklogFull ? backend.committingSince : nil) ?? persistStarted.first?.at, !isSoleVoter
+        else { return false }
+        return lastTick > since &+ configuration.requestTimeoutMilliseconds &* 1_000_000
     }
 
     var view: MemberView {
@@ -160,6 +163,9 @@ extension Replica {
 
     private var currentAdvice: String? {
         if !participation.mayServe { return participation.concession(view) }
+        if isStalled {
+            return "the disk of this member does not respond; see \"A disk hangs\" in \(MemberView.mistakesPage)"
+        }
         if let awaited = participation.overdueMembers { return view.waiting(for: awaited) }
         // A member without data is no survivor, and one that stops needs no quorum.
         guard hasLostQuorum, !holdsNothing, stopDeadline == nil else { return nil }

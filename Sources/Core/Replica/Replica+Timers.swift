@@ -51,6 +51,10 @@ extension Replica {
 
     /// Resigns when the disk stalls. The followers can still write, but a leader that cannot would stop them.
     private func giveUpOverStalledDisk(_ now: UInt64) {
+        // If only the backend hangs, this member could win the next election too.
+        if raft.role == .leader, isStalled, raft.transferTarget == nil, let target = raft.bestTransferTarget {
+            try? raft.transferLeadership(to: target)
+        }
         guard raft.role == .leader, raft.confState.voters.count > 1,
             let oldest = persistStarted.first,
             now &- oldest.at > configuration.electionNanoseconds

@@ -31,15 +31,21 @@ final class PeerSurvey {
         if node.isSoleVoter { try ask(settings, includesSpares: true).wait() }
     }
 
-    /// Asks again while this member has conceded, and while it is alone although it wants others. Does not wait.
-    func repeatIfNeeded(_ settings: NodeConfiguration) {
+    /// Asks again while this member has conceded, is alone, or belongs to a forced cluster. The members that a force has
+    /// dropped may have gone on, and removed this one. Does not wait.
+    ///
+    /// - Parameter members: the peer URLs of the members, which this one dials anyway.
+    func repeatIfNeeded(_ settings: NodeConfiguration, isForced: Bool, members: @autoclosure () -> [String]) {
         let hasConceded = node.status.serving == .otherHistory
-        let isAlone = settings.cluster.isManaged && node.status.isSoleVoter.load(ordering: .relaxed)
-        guard hasConceded || isAlone, monotonicNanoseconds() >= nextRound else { return }
-        _ = ask(settings, includesSpares: hasConceded)
+        guard hasConceded || isForced || node.status.isSoleVoter.load(ordering: .relaxed),
+            monotonicNanoseconds() >= nextRound
+        else { return }
+        _ = ask(settings, includesSpares: hasConceded, except: members())
     }
 
-    private func ask(_ settings: NodeConfiguration, includesSpares: Bool) -> EventLoopFuture<Void> {
+    private func ask(_ settings: NodeConfiguration, includesSpares: Bool, except members: [String] = [])
+        -> EventLoopFuture<Void>
+    {
         nextRound = monotonicNanoseconds() &+ Self.intervalNanoseconds
         let wanted = settings.cluster.wantedMembers
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
@@ -48,7 +54,7 @@ final class PeerSurvey {
         let listed = named + rivals
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
         let own = identity.peerURLs + node.options.ownPeerURLs
-        let urls = Set(listed + spares).subtracting(own).sorted()
+        let urls = Set(listed + spares).subtracting(own + members).sorted()
         return requester.survey(urls, as: identity).map { [node] responses in
             for response in responses {
                 var hello = response.hello

@@ -10,15 +10,23 @@ import MoonraftDisk
 import MoonraftNode
 import MoonraftSettings
 
+/// A data directory that is damaged, or belongs to another member.
+struct UnusableDirectory {
+    let cluster: UInt64
+    let reason: String
+}
+
 enum Rejoining {
     /// Tells the next program that the data directory is unusable. No file says so, so that a later start tries it again:
     /// the operator may have mended it, or attached the right volume.
-    private static let variable = "_MOONRAFT_UNUSABLE_CLUSTER"
+    private static let variable = "_MOONRAFT_UNUSABLE_DIRECTORY"
 
-    /// The cluster of the unusable data directory, if that is why this program was started again.
-    static func takeUnusableCluster() -> UInt64? {
+    /// The data directory that could not be used, if that is why this program was started again.
+    static func takeUnusableDirectory() -> UnusableDirectory? {
         defer { unsetenv(variable) }
-        return getenv(variable).flatMap { UInt64(String(cString: $0), radix: 16) }
+        let parts = getenv(variable).map { String(cString: $0).split(separator: " ", maxSplits: 1) } ?? []
+        guard parts.count == 2, let cluster = UInt64(parts[0], radix: 16) else { return nil }
+        return UnusableDirectory(cluster: cluster, reason: String(parts[1]))
     }
 
     /// Handles a data directory that could not be opened.
@@ -43,7 +51,7 @@ enum Rejoining {
         switch rejoin {
         case .removed(let cluster, let history):
             try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: cluster, history: history)
-        case .unusable(let cluster): setenv(variable, String(cluster, radix: 16), 1)
+        case .unusable(let cluster, let reason): setenv(variable, "\(String(cluster, radix: 16)) \(reason)", 1)
         }
         // LMDB leaves its file open across exec, which would keep the space of the deleted database.
         for descriptor in try PosixDisk().list("/proc/self/fd").compactMap({ Int32($0) }) where descriptor > 2 {

@@ -161,7 +161,9 @@ final class RunningNode {
         if loaded.configuration.cluster.isManaged {
             ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
         }
-        survey?.repeatIfNeeded(watch.loaded.configuration)
+        survey?.repeatIfNeeded(
+            watch.loaded.configuration, isForced: peers.history?.cause == .force,
+            members: peers.lookup().members.flatMap(\.peerURLs))
         reloader.followVolumes()
     }
 

@@ -34,7 +34,7 @@ struct ServeCommand: ParsableCommand {
             let lines = [VersionCommand.line, "etcd Version: \(ProductVersion.server)"]
             return print((Moonraft.invokedName == "etcd" ? lines.reversed() : lines).joined(separator: "\n"))
         }
-        let unusableCluster = Rejoining.takeUnusableCluster()
+        let unusable = Rejoining.takeUnusableDirectory()
         let loaded = try LoadedConfiguration(flags, names: .system(patience: Self.nameWaitSeconds))
         let settings = loaded.configuration
         // Block the signals before any thread starts. A thread that does not block them would end the process.
@@ -70,8 +70,8 @@ struct ServeCommand: ParsableCommand {
         try ForceRequest(loaded, logger).carryOut()
         var watch = ConfigurationWatch(loaded, flags: flags, logger: logger)
         var formed: FormedPlace?
-        if unusableCluster != nil || WaitingMember.isNeeded(settings) {
-            formed = try WaitingMember(unusableCluster: unusableCluster, logger: logger).run(&watch, signals) {
+        if unusable != nil || WaitingMember.isNeeded(settings) {
+            formed = try WaitingMember(unusable: unusable, logger: logger).run(&watch, signals) {
                 manager.report(.ready)
             }
             guard formed != nil else { return logger.info("stopped") }

@@ -24,11 +24,11 @@ final class WaitingMember: Sendable {
     /// The body of `/readyz`.
     private let status = Mutex("asking the other members")
 
-    /// The cluster of a data directory that could not be opened; nil if that is not why this process waits.
-    private let unusableCluster: UInt64?
+    /// Nil if that is not why this process waits.
+    private let unusable: UnusableDirectory?
 
-    init(unusableCluster: UInt64?, logger: Logger) {
-        self.unusableCluster = unusableCluster
+    init(unusable: UnusableDirectory?, logger: Logger) {
+        self.unusable = unusable
         self.logger = logger
     }
 
@@ -48,7 +48,7 @@ final class WaitingMember: Sendable {
         let directory = try DataDirectory(root: watch.loaded.configuration.member.dataDirectory, disk: PosixDisk())
         defer { try? directory.close() }
         let removed = RemovedMember(in: directory)
-        let formerCluster = removed.clusterID() ?? unusableCluster
+        let formerCluster = removed.clusterID() ?? unusable?.cluster
         (identity.clusterID, identity.asksToJoin) = (formerCluster ?? 0, true)
         var formation = Formation(
             JoinRequest(id: Self.randomID(), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
@@ -148,7 +148,8 @@ final class WaitingMember: Sendable {
         let server = try RPCServer(group: group) { [self] _ in
             LoopServices(routes: RouteTable([])) { [self] request, _, responder in
                 let isLive = request.path == "/livez"
-                let body = isLive ? "ok\n" : "waiting to join: \(status.withLock { $0 })\n"
+                let cause = unusable.map { "the data directory cannot be used: \($0.reason)\n" } ?? ""
+                let body = isLive ? "ok\n" : "waiting to join: \(status.withLock { $0 })\n\(cause)"
                 responder.respond(
                     isLive ? 200 : 503, headers: [("Content-Type", "text/plain; charset=utf-8")], body: Array(body.utf8)
                 )

@@ -11,7 +11,7 @@ package struct NodeStartError: Error, CustomStringConvertible {
         /// The member was removed, or never finished joining. `history` is nil if its data is damaged.
         case removed(UInt64, history: HistorySummary?)
         /// The data directory is damaged, or belongs to another member. The operator may still mend it.
-        case unusable(UInt64)
+        case unusable(UInt64, reason: String)
     }
 
     package let description: String
@@ -29,7 +29,7 @@ extension NodeStartError {
         self.init(description: "\(error)")
         guard Self.concernsContents(error) else { return }
         let termFile = try? WALTermFile(disk: PosixDisk(), directory: root + "/member")
-        rejoin = .unusable(termFile?.metadata?.clusterID ?? Formation.unknownCluster)
+        rejoin = .unusable(termFile?.metadata?.clusterID ?? Formation.unknownCluster, reason: description)
     }
 
     /// Whether the files are wrong. A full disk, a missing permission or a newer format is no reason to give them up.

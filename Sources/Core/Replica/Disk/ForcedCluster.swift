@@ -8,7 +8,7 @@ package struct ForcedCluster {
     package let changes: [BucketChange]
 
     /// - Parameters:
-    ///   - survivor: as the settings describe it. It keeps its stored URLs, if there are any.
+    ///   - survivor: as the settings describe it. It keeps its stored URLs, unless the data is of another name.
     ///   - lastIndex: the end of its log.
     ///   - hasLostEntries: whether a damaged part of the log was discarded.
     ///   - id: a random number.
@@ -18,6 +18,7 @@ package struct ForcedCluster {
         id: UInt64, time: UInt64
     ) {
         var own = members.first { $0.id == survivor.id } ?? survivor
+        if own.name != survivor.name, !survivor.peerURLs.isEmpty { own.peerURLs = survivor.peerURLs }
         own.name = survivor.name
         own.isLearner = false
         let known = ConfState(stored: stored.confState)?.members ?? []

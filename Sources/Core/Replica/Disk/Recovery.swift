@@ -143,7 +143,8 @@ package struct Recovered {
     private static func checkOwner(_ id: NodeID, _ members: [Member], _ options: RecoveryOptions) throws {
         guard let stored = members.first(where: { $0.id == id }),
             DirectoryOwner.isCopy(
-                stored, isAlone: members.count == 1, runningAs: options.member, listed: options.listedMembers)
+                stored, others: members.filter { $0.id != id }, runningAs: options.member, listed: options.listedMembers
+            )
         else { return }
         throw RecoveryError(
             description: """

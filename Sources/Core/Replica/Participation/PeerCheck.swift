@@ -124,6 +124,6 @@ struct PeerCheck {
         guard hello.rejection == .removed, view.hasLostQuorum, rival.standing.hasLeader, !rival.standing.hasConceded
         else { return false }
         guard let own = view.history, let theirs = rival.history else { return false }
-        return rival.conflict == .entries || theirs.contains(own)
+        return rival.conflict == .entries || theirs.contains(own) || own.hasOnlyBegunTerms(beside: theirs)
     }
 }

@@ -7,7 +7,8 @@ struct BackendSchedule {
     private(set) var unfrozenBytes = 0
     /// Bytes handed to the backend but not yet committed.
     private(set) var frozenBytes = 0
-    private(set) var isCommitting = false
+    /// When the commit in progress began; nil if there is none.
+    private(set) var committingSince: UInt64?
     /// Whether the commit in progress deletes records.
     private(set) var isCommittingDeletions = false
     var nextCommit: UInt64 = 0
@@ -25,6 +26,7 @@ struct BackendSchedule {
     /// Waiters whose deletions or state are in the commit in progress.
     var committingWaiters: [PendingResponse] = []
 
+    var isCommitting: Bool { committingSince != nil }
     var pendingBytes: Int { unfrozenBytes + frozenBytes }
 
     mutating func applied(bytes: Int) {
@@ -32,17 +34,17 @@ struct BackendSchedule {
         unfrozenBytes += bytes
     }
 
-    mutating func frozen(withDeletions: Bool) {
+    mutating func frozen(withDeletions: Bool, now: UInt64) {
         isCommittingDeletions = withDeletions
         frozenBytes = unfrozenBytes
         unfrozenBytes = 0
         unfrozenEntries = 0
-        isCommitting = true
+        committingSince = now
     }
 
     mutating func committed() {
         frozenBytes = 0
-        isCommitting = false
+        committingSince = nil
         isCommittingDeletions = false
     }
 

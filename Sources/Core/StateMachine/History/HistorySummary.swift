@@ -60,9 +60,9 @@ package struct HistorySummary: Equatable, Sendable {
     }
 
     /// Whether this copy has left the other one's log, but has changed no data since. A sole voter does that when it elects
-    /// itself on an old volume.
+    /// itself on an old volume, and so do members that hold an election before a new cluster is forced on another.
     package func hasOnlyBegunTerms(beside other: HistorySummary) -> Bool {
-        guard identity.isSame(as: other.identity), lastIndex <= appliedIndex else { return false }
+        guard lastIndex <= appliedIndex else { return false }
         return termStarts.starts.indices.contains { position in
             let start = termStarts.starts[position]
             guard start.stateHash == stateHash else { return false }
