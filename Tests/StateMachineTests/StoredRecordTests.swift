@@ -18,7 +18,10 @@ import Testing
     @Test func whatAToolWritesToMetaIsReadAgain() {
         var meta = StoredMeta()
         let absent = meta.changes.filter { $0.value == nil }.map { text($0.key) }
-        #expect(absent == ["finishedCompactRev", "forcedMembershipIndex", "history", "origin", "scheduledCompactRev", "termStarts"])
+        #expect(
+            absent == [
+                "finishedCompactRev", "forcedMembershipIndex", "history", "origin", "scheduledCompactRev", "termStarts",
+            ])
         (meta.appliedIndex, meta.appliedTerm, meta.confState, meta.forcedMembershipIndex) = (9, 2, [3], 4)
         (meta.currentRevision, meta.scheduledCompactRevision, meta.finishedCompactRevision) = (7, 6, 0)
         meta.history = HistoryIdentity(.bootstrap).restored()

@@ -200,7 +200,7 @@ enum MetricsEndpoint {
             ("server_id", String(node.memberID, radix: 16)))
         out.family("etcd_debugging_server_alarms", .gauge, "Alarms for every member in cluster.")
         let active = status.activeAlarms.withLock { $0 }
-        let own = AlarmType.allCases.map { Alarm(member: node.memberID, type: $0) }
+        let own = [AlarmType.noSpace, .corrupt].map { Alarm(member: node.memberID, type: $0) }
         // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
         for alarm in Set(active).union(own).sorted() {
             out.sample(
