@@ -62,19 +62,6 @@ import Testing
             code { $0.clusterToken = "x" } == nil && code { $0.lowestVersion = "1.0.0" } == .productVersion)
     }
 
-    @Test func membersContradictEachOtherByTheDirectoryOfOneOfThemOrOfAThird() {
-        var own = identity(1)
-        own.peerInfo.incarnation = 11
-        own.peerInfo.incarnations.add(3, 33)
-        let incarnationTables: [[NodeID: UInt64]] = [[:], [1: 11, 3: 33, 4: 44], [1: 12], [1: 11, 3: 34]]
-        let found = incarnationTables.map { incarnations in
-            var other = identity(2)
-            for (id, incarnation) in incarnations { other.peerInfo.incarnations.add(id, incarnation) }
-            return own.contradicts(other)
-        }
-        #expect(found == [false, false, true, true])
-    }
-
     @Test func anUnknownPeerCannotBreakOrFillTheLog() {
         #expect(printable("\u{1F} ~\u{7F}\u{9F}\u{A0}é\n") == "? ~??\u{A0}é?")
         #expect(printable(String(repeating: "x", count: 201)).count == 200)

@@ -18,7 +18,8 @@ final class RecordingInbox: PeerInbox {
         var reachable: [NodeID] = []
         var unreachable: [NodeID] = []
         var snapshots: [(Message, String, NodeID)] = []
-        var removal: [String] = []
+        /// The peers that have said that this member was removed.
+        var removal: [NodeID] { hellos.filter { $0.rejection == .removed }.map(\.peer) }
         var plugins: [[String]] = []
         var notes: [String] = []
         var hellos: [PeerHello] = []
@@ -55,7 +56,6 @@ final class RecordingInbox: PeerInbox {
         seen.withLockedValue { $0.snapshots.append((message, file, from)) }
     }
     func receivedHello(_ peer: PeerIdentity) { seen.withLockedValue { $0.plugins.append(peer.plugins) } }
-    func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removal.append(text) } }
     func report(_ event: NodeLogEvent) { seen.withLockedValue { $0.notes.append("\(event)") } }
 
     func note(_ level: PeerNoteLevel, _ text: String) { seen.withLockedValue { $0.notes.append(text) } }

@@ -48,7 +48,7 @@ import Testing
         peerInfo.membershipIndex = 9
         one.transport.sendHello(as: peerInfo)
         one.transport.setMembers([one.member], removed: [4])
-        #expect(eventually { four.inbox.now.removal.count == 1 })
+        #expect(eventually { !four.inbox.now.removal.isEmpty })
         #expect(eventually { five.inbox.hasNote("is not a member of the cluster") })
         #expect(eventually { one.transport.counters.isEmpty })
     }

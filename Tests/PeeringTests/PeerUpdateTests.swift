@@ -16,7 +16,6 @@ private final class Host: PeerInbox {
         var hellos: [PeerHello] = []
         var logEvents: [NodeLogEvent] = []
         var reachable: [NodeID] = []
-        var removals = 0
     }
 
     let transport = NIOLockedValueBox<PeerTransport?>(nil)
@@ -34,7 +33,6 @@ private final class Host: PeerInbox {
         seen.withLockedValue { $0.logEvents.append(event) }
     }
     func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
-    func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removals += 1 } }
     func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
@@ -200,23 +198,6 @@ private final class PatientPeer {
             return
         }
         #expect(since >= 50_000_000)
-    }
-
-    /// A member that continued alone with another history lists the others as removed.
-    @Test func aMemberOfAnotherHistoryRemovesNobody() throws {
-        var (own, other) = (identity(1), identity(2))
-        own.peerInfo.incarnation = 11
-        other.peerInfo.incarnations.add(1, 12)
-        let one = try PatientPeer(own)
-        defer { one.close() }
-        let two = try PatientPeer(other)
-        defer { two.close() }
-        two.transport.setMembers([], removed: [1])
-        one.transport.setMembers([two.member], removed: [])
-        try wait { one.host.now.hellos.count > 3 || one.host.now.removals > 0 }
-        #expect(one.host.now.removals == 0)
-        let hello = try #require(one.host.now.hellos.last)
-        #expect(hello.peer == 2 && hello.peerInfo == other.peerInfo && hello.rejection == .removed)
     }
 
     @Test func aJoiningMemberLearnsWhichMembersHaveRunBefore() throws {

@@ -192,6 +192,15 @@ extension [HandshakeEffect] {
         #expect(try cluster.propose(Command.roleAdd("r"), by: 2).wasApplied)
     }
 
+    @Test func aRestartBeforeTheFirstVoteNeedsNoSecondWait() throws {
+        let meeting = try Meeting(wait: 0)
+        try meeting.sendHelloToAll()
+        for id in meeting.cluster.ids { meeting.cluster.crash(id) }
+        for id in [1, 2] as [NodeID] { try meeting.cluster.start(id) }
+        try meeting.sendHello(1, by: 2)
+        #expect(try meeting.sendHello(2, by: 1).rejection == nil)
+    }
+
     /// A member learns about the others' data directories from every member that has met them.
     @Test func whatOneKnowsItsPeersLearn() throws {
         let meeting = try Meeting(wait: 1)

@@ -165,6 +165,29 @@ import Testing
         #expect(try cluster.ticks { try cluster.replica(1).serving == .yes } == 101, "the other side has stopped")
     }
 
+    /// The member's Hello is as old as its term, so only its replica can see that the other side lacks its latest entries.
+    @Test(arguments: ["own history", "other entries", "other directory"]) func onlyItsOwnHistoryCanRemoveAMember(
+        reporter: String
+    ) throws {
+        let cluster = try Cluster.led()
+        try cluster.introduceAll()
+        try cluster.pass(ticks: 2)
+        let replica = try cluster.replica(3)
+        var hello = PeerHello(peer: 2, peerInfo: try cluster.replica(2).peerInfo, handshake: nil)
+        hello.rejection = .removed
+        let next = replica.lastIndex + 1
+        for _ in 0..<3 { try cluster.put("a", by: 1) }
+        if reporter == "other entries" {
+            hello.peerInfo.history?.termStarts.append(
+                .init(index: next, term: replica.term + 1, previousTerm: replica.term, checksum: 1))
+        } else if reporter == "other directory" {
+            hello.peerInfo.incarnations = IncarnationTable()
+            hello.peerInfo.incarnations.add(3, 99)
+        }
+        try cluster.give(.receivedHello(hello), to: 3)
+        #expect((replica.serving == .evicted) == (reporter == "own history"))
+    }
+
     @Test func aCompactedLogStillShowsThatTheLeaderHasOtherEntries() throws {
         let cluster = try Cluster.led { $0.raft.maxRetainedEntries = 0 }
         for _ in 0..<5 { try cluster.put("a", by: 1) }

@@ -64,7 +64,6 @@ private final class AgreeingInbox: PeerInbox {
     func receiving(from id: NodeID) {}
     func peerUnreachable(_ id: NodeID) {}
     func receivedHello(_ peer: PeerIdentity) {}
-    func removedFromCluster(_ text: String) {}
     func report(_ event: NodeLogEvent) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}
 }

@@ -53,13 +53,10 @@ extension Simulation {
         switch refusal {
         case .otherCluster: (hello.peer, hello.isOfOtherCluster) = (target, true)
         case .removed:
-            let info = own.replica.peerInfo
-            let mayKnow = acceptor.id == target || hello.peerInfo.knowsLaterMembership(than: info)
-            if mayKnow, !info.contradicts(hello.peerInfo, as: dialler.id) {
-                marks.add(.toldOfRemoval)
-                checkRemoval(of: dialler, own, reportedBy: process)
-                return evict(dialler, own, as: .removed)
+            guard acceptor.id == target || hello.peerInfo.knowsLaterMembership(than: own.replica.peerInfo) else {
+                break
             }
+            own.removalReporter = past(of: process)
             hello.rejection = .removed
         case .otherDirectory: hello.rejection = .otherDirectory
         case .other: break
@@ -117,6 +114,11 @@ extension Simulation {
             if let peer = self.member(id) { process.admitted.remove(PeerRun(id: id, run: peer.run)) }
         case .leave(let reason):
             trace.write(now, "m\(member.id) leaves: \(reason)")
+            if reason.hasSuffix("has applied its removal") {
+                marks.add(.toldOfRemoval)
+                checkRemoval(of: member, process)
+                return evict(member, process, as: .removed)
+            }
             marks.add(message: reason)
             checkLeave(of: member, process)
             evict(member, process, as: .lost)

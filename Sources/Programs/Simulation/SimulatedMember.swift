@@ -68,6 +68,8 @@ final class MemberProcess {
     var isBackendBusy = false
 
     // Values that the checker saw last.
+    /// The past of the member that last said that this one was removed.
+    var removalReporter: Past?
     var commitIndex: LogIndex
     var publishedRevision: Int64
     var confState: ConfState

@@ -25,7 +25,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
     private let transport = Mutex<PeerTransport?>(nil)
     /// All members, for the lookups of joining members.
     private let members: Mutex<[Member]>
-    private let removedHere: @Sendable (String) -> Void
     /// Whether the peers run the same plugins as this member.
     let agreement: PluginAgreement
     /// The leader's feed positions.
@@ -37,17 +36,14 @@ final class PeerWiring: PeerLinks, PeerInbox {
     /// The information that this member sends in its Hello message.
     private let peerInfo: Mutex<PeerInfo>
 
-    /// - Parameter removed: called when a peer says that this member has been removed from the cluster.
     init(
-        node: Node, loaded: LoadedConfiguration, plugins: PluginSet, tls: PeerTLS, logger: Logger,
-        removed: @escaping @Sendable (String) -> Void
+        node: Node, loaded: LoadedConfiguration, plugins: PluginSet, tls: PeerTLS, logger: Logger
     ) throws {
         let settings = loaded.configuration
         self.node = node
         members = Mutex(node.members)
         peerInfo = Mutex(node.peerInfo)
         turns = LoopTurns(group.next(), node: node)
-        removedHere = removed
         agreement = PluginAgreement(plugins, logger: logger)
         rates = plugins.environment.rates
         rates.setMembers(node.members.count)
@@ -186,8 +182,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         rates.received(peer.rates, from: peer.memberID)
         backups.received(peer.backups, from: peer.memberID, at: Int64(time(nil)))
     }
-
-    func removedFromCluster(_ text: String) { removedHere(text) }
 
     func note(_ level: PeerNoteLevel, _ text: String) {
         switch level {

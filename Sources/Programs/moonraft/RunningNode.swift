@@ -61,11 +61,7 @@ final class RunningNode {
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
         node = try Node(options: options, report: eventLogger.report, fatal: fatal)
-        peers = try PeerWiring(
-            node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
-        ) { [evicted] text in
-            evicted.leave("the member has been permanently removed from the cluster: \(text)", logger)
-        }
+        peers = try PeerWiring(node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
         policy = PolicyEngine(
             set: plugins.set, directory: plugins.directory, environment: plugins.environment,

@@ -166,8 +166,3 @@ private func freeBytes(_ path: String) -> UInt64 {
     guard statvfs(path, &statistics) == 0 else { return 0 }
     return UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize)
 }
-
-/// This member no longer belongs to its cluster. The process ends with code 1, and so will every later start.
-struct Evicted: Error, CustomStringConvertible {
-    let description: String
-}

@@ -188,6 +188,5 @@ private final class LookupsOnly: PeerInbox {
     func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
     func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
     func receivedHello(_ peer: PeerIdentity) {}
-    func removedFromCluster(_ text: String) {}
     func report(_ event: NodeLogEvent) {}
 }

@@ -22,7 +22,6 @@ final class PeerContext: @unchecked Sendable {
     var isClosed = false
     var snapshotPace = SnapshotPace()
 
-    private var wasNotifiedOfRemoval = false
     private var unknownPeerWindowStart = NIODeadline.now()
     private var unknownPeerNotes = 0
     /// What has been logged in this window. A peer that tries again and again is logged once.
@@ -80,13 +79,6 @@ final class PeerContext: @unchecked Sendable {
     }
 
     // MARK: Reports
-
-    /// Handles a message from a member of this cluster that this member has been removed.
-    func wasRemoved(_ text: String) {
-        guard !wasNotifiedOfRemoval else { return }
-        wasNotifiedOfRemoval = true
-        inbox.removedFromCluster(text)
-    }
 
     func note(_ level: PeerNoteLevel, _ text: String) { inbox.note(level, text) }
 

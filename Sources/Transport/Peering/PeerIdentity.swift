@@ -59,9 +59,6 @@ package struct PeerIdentity: Sendable, Equatable {
         Member(id: memberID, name: shownName, peerURLs: peerURLs.map { printable($0) }, clientURLs: [])
     }
 
-    /// Whether the two have different histories, or know different data directories for the same member.
-    func contradicts(_ other: PeerIdentity) -> Bool { peerInfo.contradicts(other.peerInfo, as: memberID) }
-
     /// A description for messages: `member 8e9e05c52164694d (n1) at http://10.0.0.1:2380`. Strings from an unknown
     /// sender are shortened, and control characters are replaced.
     var description: String {

@@ -30,8 +30,6 @@ package protocol PeerInbox: AnyObject, Sendable {
     func snapshotArrived(_ message: Message, file: String, from: NodeID)
     /// Handles a member's description of itself. Called when it connects and again when its plugins have changed.
     func receivedHello(_ peer: PeerIdentity)
-    /// A member of this cluster says that this member has been removed.
-    func removedFromCluster(_ text: String)
     /// Reports a log event for the log and the metrics.
     func report(_ event: NodeLogEvent)
     /// Writes a message to the log.

@@ -244,15 +244,11 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             hello.isOfOtherCluster = true
             context.inbox.introduced(hello)
         } else if peer.clusterID == own.clusterID, own.memberID == response.targetID, !peer.asksToJoin {
-            // Only the member that was dialled, or its successor, may tell this member to stop. The replica decides
-            // whether a member with another history may.
+            // Only the member that was dialled, or its successor, may say that this member was removed. The replica decides
+            // whether to obey, because only it knows its latest entries.
             let mayKnow = peer.memberID == id || peer.peerInfo.knowsLaterMembership(than: own.peerInfo)
-            if rejection.code == .removed, mayKnow, !own.contradicts(peer) {
-                stop("this member was removed")
-                return context.wasRemoved(printable(rejection.message))
-            }
-            hello.rejection =
-                rejection.code == .removed ? .removed : rejection.code == .otherDirectory ? .otherDirectory : nil
+            if rejection.code == .removed, mayKnow { hello.rejection = .removed }
+            if rejection.code == .otherDirectory { hello.rejection = .otherDirectory }
             if peer.memberID == id || rejection.code == .removed { context.inbox.introduced(hello) }
         }
         let text = "refused by \(response.sender.description): \(printable(rejection.message))"

@@ -156,7 +156,9 @@ def test_two_processes_with_one_data_directory_are_named(cluster):
     three.terminate()
     copy = cluster.make()
     shutil.copytree(three.data, copy.data)
-    copy.initial = "%s,%s=%s" % (cluster.initial_cluster(), copy.name, copy.peer_url)
+    # Under another name, the process would notice by itself that the directory is a copy.
+    copy.name = three.name
+    copy.initial = "%s=%s" % (copy.name, copy.peer_url)
     three.spawn()
     cluster.wait_leader()
     copy.spawn()

@@ -18,7 +18,6 @@ from harness import (ETCDCTL_34, ETCDCTL_35, IS_ETCD, SERVER_BINARY, M, Server, 
                      refused, run, run_to_end)
 
 PIECE = 32 * 1024
-BUMP = 1_000_000_000
 
 SAVERS = {
     "etcdctl-3.4": (ETCDCTL_34, {"ETCDCTL_API": "3"}),
@@ -253,10 +252,12 @@ def test_saved_under_load_then_restored(server, client, tmp_path):
     offline("verify", tmp_path / "load.db")
     found = status(tmp_path / "load.db")
     assert top <= found["revision"] <= after
+    began = time.time_ns() // 1000
     member = restored(tmp_path, tmp_path / "load.db").start()
     with member.client() as fresh:
         reply = fresh.prefix(b"load/")
-        assert reply.header.revision == found["revision"] + BUMP
+        raised = reply.header.revision
+        assert began <= raised <= time.time_ns() // 1000
         assert reply.header.cluster_id != client.range(b"x").header.cluster_id
         pairs = {kv.key: kv for kv in reply.kvs}
         for key, (value, revision) in before.items():
@@ -268,14 +269,14 @@ def test_saved_under_load_then_restored(server, client, tmp_path):
             watch.create(b"load/", b"load0", start_revision=found["revision"] + 1)
             created = watch.next()
             canceled = created if created.canceled else watch.next()
-            assert canceled.canceled and canceled.compact_revision == found["revision"] + BUMP
+            assert canceled.canceled and canceled.compact_revision == raised
         with refused("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted"):
             fresh.range(b"load/0/0", revision=found["revision"])
         # And life goes on above.
         with fresh.watch() as watch:
             watch.open(b"load/0/0")
-            assert fresh.put(b"load/0/0", b"next").header.revision == found["revision"] + BUMP + 1
-            assert watch.events(1)[0].kv.mod_revision == found["revision"] + BUMP + 1
+            assert fresh.put(b"load/0/0", b"next").header.revision == raised + 1
+            assert watch.events(1)[0].kv.mod_revision == raised + 1
         hash_before = fresh.call("Maintenance.HashKV").hash
         keys = fresh.range(b"\0", b"\0", count_only=True).count
     member.kill()
@@ -441,12 +442,13 @@ def test_three_members_from_one_file(client, tmp_path):
     trio = Trio(tmp_path, path)
     content = [status(member.data / "member/db/data.mdb") for member in trio.members]
     assert content[0] == content[1] == content[2], "backends are equal before the first start"
+    began = time.time_ns() // 1000
     trio.start()
     clients = [member.client() for member in trio.members]
     assert len({c.range(b"x").header.cluster_id for c in clients}) == 1
     assert len({c.range(b"x").header.member_id for c in clients}) == 3
     revision = clients[0].put(b"after", b"1").header.revision
-    assert revision == found["revision"] + BUMP + 1
+    assert began < revision <= time.time_ns() // 1000
     for connected in clients:
         assert connected.get(b"after").value == b"1"
         assert connected.range(b"\0", b"\0", count_only=True).count == found["totalKey"] + 1

@@ -51,7 +51,12 @@ struct Participation {
     /// The newest command that a peer supports; 0 when it has never been met. A peer that is down counts with what it
     /// reported in its last handshake. With an older release it can no longer rejoin.
     func newestCommand(of peer: NodeID) -> UInt8 {
-        reported[peer]?.newestCommand ?? peerInfo.incarnations.entries.first { $0.id == peer }?.newestCommand ?? 0
+        // A rival is never admitted, but only a release that knows histories sends one.
+        if rivals.all.contains(where: { $0.id == peer && $0.isOfSameCluster && $0.history != nil }) {
+            return Command.Kind.beginHistory.rawValue
+        }
+        return reported[peer]?.newestCommand ?? peerInfo.incarnations.entries.first { $0.id == peer }?.newestCommand
+            ?? 0
     }
 
     /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
@@ -103,6 +108,11 @@ struct Participation {
             meet(rival, check, &decision)
         } else if !hello.isOfOtherCluster {
             rivals.forget(hello.peer, incarnation: hello.peerInfo.incarnation)
+            if hello.rejection == .removed, check.directoryMismatch == nil {
+                decision.effects += leave(
+                    "the member has been permanently removed from the cluster: \(view.describe(hello.peer)) has applied its removal"
+                )
+            }
         }
         if hello.isOfOtherCluster {
             if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer) == true {

@@ -118,12 +118,12 @@ struct PeerCheck {
             isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs)
     }
 
-    /// Whether this member obeys a rival that says that it was removed. A side that can work never does. And the word of a
-    /// forced member counts only if that member has all entries of this one.
+    /// Whether this member obeys a rival that says that it was removed. A side that can work never does, and neither
+    /// does a member with writes that the rival lacks.
     func acceptsRemoval(by rival: Rival) -> Bool {
         guard hello.rejection == .removed, view.hasLostQuorum, rival.standing.hasLeader, !rival.standing.hasConceded
         else { return false }
         guard let own = view.history, let theirs = rival.history else { return false }
-        return rival.conflict == .entries || theirs.contains(own) || own.hasOnlyBegunTerms(beside: theirs)
+        return theirs.contains(own) || own.hasOnlyBegunTerms(beside: theirs)
     }
 }

@@ -30,13 +30,6 @@ package struct PeerInfo: Equatable, Sendable {
     /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
     package func knowsLaterMembership(than other: PeerInfo) -> Bool { membershipIndex > other.membershipIndex }
 
-    /// Whether the two have different histories, or know different data directories for the same member. This one is of `id`.
-    package func contradicts(_ other: PeerInfo, as id: NodeID) -> Bool {
-        if let history, other.history?.agrees(with: history) == false { return true }
-        return (other.incarnations[id] ?? incarnation) != incarnation
-            || incarnations.conflict(with: other.incarnations) != nil
-    }
-
     /// The incarnation of a data directory. It is derived from the random number in the log, so that older directories
     /// have one too. That number protects the log and cannot be derived from the incarnation.
     static func incarnation(ofLog salt: UInt64) -> UInt64 {

@@ -11,11 +11,11 @@ extension Simulation {
             "member \(member.id) gives up its data, although its side has a leader")
     }
 
-    /// A member that has a leader obeys no other history that says that it was removed.
-    func checkRemoval(of member: SimulatedMember, _ process: MemberProcess, reportedBy peer: MemberProcess) {
+    /// A member takes no other history for its own when that says that it was removed.
+    func checkRemoval(of member: SimulatedMember, _ process: MemberProcess) {
         checker.require(
-            process.replica.leader == nil || !past(of: process).diverges(from: past(of: peer)),
-            "member \(member.id) has a leader, and gives up its data on the word of another history")
+            process.removalReporter.map(past(of: process).diverges) != true,
+            "member \(member.id) gives up its data on the word of another history")
     }
 
     /// A snapshot takes away no acknowledged write, and a repair replaces no right record by a wrong one.

@@ -51,7 +51,10 @@ extension Simulation {
     private func isOneHistory(_ one: MemberProcess, _ other: MemberProcess) -> Bool {
         let (own, theirs) = (one.replica.peerInfo, other.replica.peerInfo)
         return one.clusterID == other.clusterID && !own.isWaiting && !theirs.isWaiting
-            && !own.contradicts(theirs, as: one.replica.raft.id) && !theirs.contradicts(own, as: other.replica.raft.id)
+            && own.history.flatMap { theirs.history?.agrees(with: $0) } != false
+            && own.incarnations.conflict(with: theirs.incarnations) == nil
+            && (theirs.incarnations[one.replica.raft.id] ?? own.incarnation) == own.incarnation
+            && (own.incarnations[other.replica.raft.id] ?? theirs.incarnation) == theirs.incarnation
             && !past(of: one).diverges(from: past(of: other))
     }
 
