@@ -51,17 +51,17 @@ final class PeerSurvey {
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
         // The other side stops dialling this member once it has removed it.
         let rivals = node.status.serving == .otherHistory ? node.status.rivalURLs.withLock { $0 } : []
-        let listed = named + rivals
+        // A spare, or an address in a list of initial members that nobody maintains, may belong to an unrelated cluster.
+        let trusted = wanted == nil ? rivals : named + rivals
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
         let own = identity.peerURLs + node.options.ownPeerURLs
-        let urls = Set(listed + spares).subtracting(own + members).sorted()
+        let urls = Set(named + rivals + spares).subtracting(own + members).sorted()
         return requester.survey(urls, as: identity).map { [node] responses in
             for response in responses {
                 var hello = response.hello
                 hello.isOfOtherCluster = response.clusterID != node.clusterID
-                // The address of a spare may belong to an unrelated cluster.
                 let listsThisMember = response.members.contains { $0.peerURLs.contains(where: own.contains) }
-                if !hello.isOfOtherCluster || listsThisMember || listed.contains(response.url) {
+                if !hello.isOfOtherCluster || listsThisMember || trusted.contains(response.url) {
                     node.receivedHello(hello)
                 }
             }
