@@ -94,8 +94,7 @@ import Testing
     @Test func nobodySeesDataOrUsersWhileTheyMoveIn() throws {
         try withStillNode { still throws in
             still.lead()
-            still.node.store.seal(true)
-            defer { still.node.store.seal(false) }
+            still.node.status.set(.importing)
             let rejection = RPCStatus(ApplyError.importing)
             let expected: Set<MoonraftAPI.Method> = [
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,

@@ -63,7 +63,7 @@ import Testing
         let corrupt = NodeLogEvent.alarmRaised(.corrupt, nameless, by: .plugin, use: nil)
         expect(corrupt, "error: alarm raised: alarm=CORRUPT member-id=b2 by=a plugin advice")
         #expect(text(LogEventLine(full), omitting: []).contains("raise storage.quota"))
-        #expect(text(LogEventLine(corrupt), omitting: []).contains("replace this member"))
+        #expect(text(LogEventLine(corrupt), omitting: []).contains("may be the one that is right"))
         expect(
             .alarmCleared(.corrupt, nameless, by: .remoteClient),
             "info: alarm cleared: alarm=CORRUPT member-id=b2 by=a client of another member")

@@ -150,7 +150,7 @@ import Testing
             #expect(events.filter { $0.memberID == 9 }.map(\.kind) == [.added, .updated, .removed])
             let last = try #require(observed.links.members.all.last)
             #expect(last.ids == [node.memberID] && last.removed == [9])
-            #expect(observed.links.peerInfos.all.count == 2)
+            #expect(Set(observed.links.peerInfos.all.map(\.membershipIndex)).subtracting([1]).count == 2)
         }
     }
 

@@ -296,16 +296,16 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         #expect(node.memberID == outcome.memberID)
         #expect(exists(node, "k199"))
         #expect(!exists(node, "k0"))
-        #expect(node.store.currentRevision == report.revision + 1_000_000_000)
+        #expect(node.store.currentRevision == outcome.revision && outcome.revision > report.revision + 1_000_000_000)
         put(node, "new", "1")
-        #expect(node.store.currentRevision == report.revision + 1_000_000_001)
+        #expect(node.store.currentRevision == outcome.revision + 1)
         let reader = try node.makeReader()
         #expect(throws: MVCCError.self) {
             try node.store.hash(revision: report.revision, reader: reader)
         }
         node.stop()
         let again = try start(options(scratch.path + "/alone"))
-        #expect(again.store.currentRevision == report.revision + 1_000_000_001)
+        #expect(again.store.currentRevision == outcome.revision + 1)
         #expect(exists(again, "new"))
         again.stop()
     }

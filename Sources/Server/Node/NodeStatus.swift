@@ -164,7 +164,7 @@ import Synchronization
         set(.stalled)
     }
 
-    private func set(_ state: Serving) {
+    package func set(_ state: Serving) {
         let before = serving
         guard state != before else { return }
         servingState.store(state.rawValue, ordering: .releasing)

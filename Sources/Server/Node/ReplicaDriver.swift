@@ -337,6 +337,8 @@ final class ReplicaDriver {
     /// Runs before the responses and events of the turn go out, so their receivers see these users and roles. It runs
     /// after sessions have ended: an event loop that sees the new revision looks its tokens up again.
     private func publishAuth() {
+        // Imported users must stay hidden, also if the import has begun in this very turn.
+        if replica.machine.store.isSealed { parts.status.publishServing(replica) }
         parts.status.publish(replica.machine.auth)
         isAuthOutdated = false
     }
