@@ -135,6 +135,22 @@ def test_a_member_that_was_forced_inside_a_partition_concedes_and_no_write_of_ei
         assert "key-validation" in failure(client.put, b"json/key", b"{")[1]
 
 
+def test_a_forced_member_concedes_although_the_others_have_removed_it_and_no_longer_dial_it(tmp_path):
+    site = Site(tmp_path, is_managed=False)
+    ids = site.form(3)
+    forced, via = site[:2]
+    write(forced, b"key/before/")
+    forced.stop()
+    forced.cut_off()
+    forced.flags = forced.flags + ["--force-new-cluster"]
+    write(forced.spawn(), b"key/alone/")
+    with via.client() as client:
+        until(lambda: client.call("Cluster.MemberRemove", ID=ids["m1"]))
+    forced.reconnect()
+    forced.serves_nobody("other_history", "a new cluster was forced")
+    assert via.is_ready()
+
+
 @pytest.mark.parametrize("size, is_managed", [(1, True), (3, False), pytest.param(3, True, marks=pytest.mark.long)],
                          ids=["one member", "three by hand", "three managed"])
 def test_a_second_restore_uses_no_revision_of_the_first(tmp_path, size, is_managed):
