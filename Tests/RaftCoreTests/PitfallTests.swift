@@ -429,6 +429,19 @@ import Testing
         #expect(scenario[2].core.role == .leader)
     }
 
+    @Test func p13_aCandidateLearnsFromALearnerThatTheLeaderWasRemoved() throws {
+        var scenario = try cluster("voters=1,2 learners=3")
+        try scenario.play("change 1 remove=1\nready 1\npersist 1\ndeliver 2\nready 2\npersist 2\nready 2\ndeliver 1")
+        // Only the learner hears that the removal is committed. Then the removed leader is gone.
+        try scenario.play("cut 2\nquietly\nheal\ncut 1")
+        #expect(scenario[2].core.commitIndex == 2)
+        #expect(scenario[3].core.commitIndex == 3)
+
+        try scenario.play("tick 3 20\ntick 2 20\nquietly")
+
+        #expect(scenario[2].core.role == .leader)
+    }
+
     @Test func p14_learnerRespondsToVotesAndNeverCampaigns() throws {
         var scenario = try cluster("voters=1,2,3 learners=4")
         try scenario.play("tick 4 100\ncampaign 4")

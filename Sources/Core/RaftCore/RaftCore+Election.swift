@@ -42,7 +42,10 @@ extension RaftCore {
         let request = Message.VoteRequest(
             isPreVote: isPreVote, isTransfer: kind == .transfer,
             lastIndex: log.lastIndex, lastTerm: log.lastTerm, known: commitPoint)
-        for peer in progress where peer.id != id && confState.isVoter(peer.id) {
+        // The response of a learner does not count, but it reports a commit index. After the removed voters have left,
+        // a learner may be the only member that knows that their removal is committed.
+        let asksLearners = isPreVote && !unappliedConfigChanges.isEmpty
+        for peer in progress where peer.id != id && (confState.isVoter(peer.id) || asksLearners) {
             if isPreVote {
                 sendNow(.voteRequest(request), to: peer.id, term: electionTerm)
             } else {
