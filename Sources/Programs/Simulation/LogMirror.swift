@@ -57,7 +57,8 @@ struct LogMirror {
             snapshotIndex = snapshot.index
             snapshotTerm = snapshot.term
             slots = []
-            durableLast = min(durableLast, snapshot.index)
+            // Until the next sync, the disk may still have an entry of another term at this index.
+            durableLast = min(durableLast, snapshot.index - 1)
         }
         guard let first = batch.entries.first else { return true }
         guard first.index > snapshotIndex, first.index <= lastIndex + 1 else { return false }

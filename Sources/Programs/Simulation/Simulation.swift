@@ -227,6 +227,8 @@ package final class Simulation {
         else {
             return
         }
+        // During an installation, the backend can already be the snapshot while the rest of the state is not.
+        guard process.replica.raft.snapshotBeingInstalled == nil else { return }
         let machine = process.replica.machine
         strict.stateHash(machine.stateHash(), at: machine.appliedIndex, of: member.id)
     }
