@@ -29,7 +29,7 @@ test:
 	scripts/install-deps.sh --test
 	scripts/test.sh
 
-# Slow variations, the planted bugs, and the end-to-end tests on a debug build.
+# Slow variations, ThreadSanitizer, the planted bugs, and the end-to-end tests on a debug build.
 test-long:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test
@@ -108,4 +108,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist

@@ -69,6 +69,11 @@ let package = Package(
         .systemLibrary(
             name: "CMoonraftZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
 
+        // Common: the types and messages that all layers share.
+        .target(name: "MoonraftBase", path: "Sources/Common/Base"),
+        .target(name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/Formats"),
+        .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire"),
+
         // Support: text, TOML, cryptography, metrics and logging.
         .target(
             name: "MoonraftCryptography",
@@ -88,7 +93,7 @@ let package = Package(
         .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftMVCC",
-            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", deque, heap],
+            dependencies: ["CMoonraftSupport", "MoonraftBase", "MoonraftKVCodec", deque, heap],
             path: "Sources/Core/MVCC",
             swiftSettings: hotPathSettings),
         .target(
@@ -97,19 +102,24 @@ let package = Package(
         .target(
             name: "MoonraftReplica",
             dependencies: [
-                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftStateMachine",
-                "MoonraftStorage", deque,
+                "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
             ],
             path: "Sources/Core/Replica",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStateMachine",
-            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", "MoonraftMVCC", deque, heap],
+            dependencies: [
+                "CMoonraftSupport", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftWire", deque, heap,
+                protobuf,
+            ],
             path: "Sources/Core/StateMachine",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStorage",
-            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftDisk", "MoonraftKVCodec", deque],
+            dependencies: [
+                "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", deque,
+            ],
             path: "Sources/Core/Storage",
             swiftSettings: hotPathSettings),
 
@@ -122,31 +132,30 @@ let package = Package(
         .target(
             name: "MoonraftPeering",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", nio,
-                nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftFormats", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftText", "MoonraftWire", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(
             name: "MoonraftRPC",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftText", deque, nio, nioHTTP1, nioLocks, nioPosix,
-                nioWebSocket,
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftText", deque, nio, nioHTTP1, nioLocks,
+                nioPosix, nioWebSocket,
             ],
             path: "Sources/Transport/RPC",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftTLS",
-            dependencies: ["CMoonraftSupport", "CMoonraftTLS", nio, nioLocks, nioPosix],
+            dependencies: ["CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", nio, nioLocks, nioPosix],
             path: "Sources/Transport/TLS"),
-        .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Transport/Wire"),
 
         // Plugins: the Lua runtime, its sinks and tools, and its host in a running member.
         .target(name: "MoonraftAuditView", dependencies: ["MoonraftText"], path: "Sources/Plugins/AuditView"),
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
-                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftBase", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
                 "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
                 "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
             ],
@@ -155,9 +164,9 @@ let package = Package(
         .target(
             name: "MoonraftPluginRuntime",
             dependencies: [
-                "CMoonraftLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftRPC", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
+                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec",
+                "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftRPC",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
             ],
             path: "Sources/Plugins/Runtime",
             swiftSettings: hotPathSettings),
@@ -181,21 +190,20 @@ let package = Package(
         .target(
             name: "MoonraftAPI",
             dependencies: [
-                "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftCryptography",
-                "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
-                "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque, logging, nio,
-                nioPosix, protobuf,
+                "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
+                "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque,
+                logging, nio, nioLocks, nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftBackup",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftText",
+                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftFormats",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
@@ -203,15 +211,17 @@ let package = Package(
         .target(
             name: "MoonraftNode",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage",
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftSettings",
             dependencies: [
-                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftTOML", "MoonraftText", yams,
+                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML",
+                "MoonraftText", yams,
             ],
             path: "Sources/Server/Settings"),
 
@@ -219,8 +229,8 @@ let package = Package(
         .target(
             name: "Moonraft",
             dependencies: [
-                "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, nio, nioHTTP2, nioPosix, nioSSL, nioTLS,
-                protobuf, serviceLifecycle,
+                "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, nio, nioHTTP2, nioPosix,
+                nioSSL, nioTLS, protobuf, serviceLifecycle,
             ],
             path: "Sources/Client/Moonraft"),
         .target(
@@ -239,11 +249,11 @@ let package = Package(
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAuditView", "MoonraftBolt",
-                "MoonraftCryptography",
-                "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftProgress", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
-                argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
+                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAuditView", "MoonraftBase",
+                "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats",
+                "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress", "MoonraftStateMachine",
+                "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio,
+                nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
             swiftSettings: hotPathSettings),
@@ -327,8 +337,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftDNS", "MoonraftDisk", "MoonraftPeering", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftPeering",
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", nio, nioLocks, nioPosix,
             ],
             path: "Tests/PeeringTests"),
         .testTarget(
@@ -436,7 +446,7 @@ var grpcTransport: Target.Dependency {
         Target.target(name: $0.name, dependencies: $0.dependencies, path: $0.path, exclude: ["Moonctl.swift"])
     }
     let libraries = all.filter { $0.type != .executable && !$0.isTest } + moonctl
-    for target in libraries where target.type != .system && target.name != "MoonraftWire" {
+    for target in libraries where target.type != .system && !["MoonraftFormats", "MoonraftWire"].contains(target.name) {
         target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
         target.cSettings =
             (target.cSettings ?? [])

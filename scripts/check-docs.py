@@ -79,6 +79,15 @@ def check_plugin_functions():
                 fault(page, f"{name} of {declarations.name} is not described")
 
 
+def check_error_reasons():
+    """Every reason that a client can get must be explained."""
+    page = ROOT / "docs/reference/errors.md"
+    described = page.read_text(encoding="utf-8")
+    for reason in re.findall(r'case \w+ = "(\w+)"', (ROOT / "Sources/Common/Base/ErrorReason.swift").read_text()):
+        if f"`{reason}`" not in described:
+            fault(page, f"the reason {reason} is not described")
+
+
 def check_log_lines():
     """Every line that a log event can become must be explained."""
     page = ROOT / "docs/operating/reading-the-log.md"
@@ -134,6 +143,7 @@ for document in documents():
     check_links(document)
 check_alerts()
 check_plugin_events()
+check_error_reasons()
 check_log_lines()
 check_settings()
 check_plugin_functions()

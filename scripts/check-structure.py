@@ -20,13 +20,14 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 # The directories of Sources whose modules each directory may import, besides its own.
 MAY_IMPORT = {
     "System": set(),
-    "Support": {"System"},
-    "Core": {"System"},
-    "Transport": {"System", "Support", "Core"},
-    "Plugins": {"System", "Support", "Core", "Transport", "Server"},
-    "Server": {"System", "Support", "Core", "Transport", "Plugins"},
-    "Client": set(),
-    "Programs": {"System", "Support", "Core", "Transport", "Plugins", "Server", "Client"},
+    "Common": set(),
+    "Support": {"System", "Common"},
+    "Core": {"System", "Common"},
+    "Transport": {"System", "Common", "Support", "Core"},
+    "Plugins": {"System", "Common", "Support", "Core", "Transport", "Server"},
+    "Server": {"System", "Common", "Support", "Core", "Transport", "Plugins"},
+    "Client": {"Common"},
+    "Programs": {"System", "Common", "Support", "Core", "Transport", "Plugins", "Server", "Client"},
 }
 DECLARED = re.compile(
     r"^(?:@\w+(?:\([^)]*\))? +)*(?:(?:package|public|internal|final|indirect|private|fileprivate|nonisolated) +)*"
@@ -105,9 +106,6 @@ def forbidden_imports():
     for path in sorted((ROOT / "Sources").rglob("*.swift")):
         own = path.relative_to(ROOT).parts[1]
         for module in re.findall(r"^ *import (?:\w+ )?(\w+)", path.read_text(), re.M):
-            # The client library shares only the generated messages with the server.
-            if (own, module) == ("Client", "MoonraftWire"):
-                continue
             if directories.get(module, own) not in MAY_IMPORT[own] | {own}:
                 yield "%s imports %s, but %s may not use %s" % (path.relative_to(ROOT), module, own, directories[module])
 

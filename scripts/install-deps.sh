@@ -12,7 +12,8 @@ set -euo pipefail
 build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libcrypt-dev libssl-dev g++ pkg-config git ca-certificates)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The two libraries are for rsyslog.
-test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4)
+test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4 protobuf-compiler
+    libprotobuf-dev)
 
 packing=(debhelper python3)
 # The images take their authorities, OpenSSL's settings and the time zones from this system.
@@ -50,12 +51,12 @@ unpack() {
 }
 if [ "${1:-}" = --test ]; then
     command -v prometheus >/dev/null || unpack prometheus prometheus .build-prometheus ||
-        echo "there is no Prometheus, so the tests of alerts are skipped" >&2
-    unpack rsyslog rsyslogd .build-rsyslog || echo "there is no rsyslog, so the tests that need it are skipped" >&2
-    unpack etcd-server etcd .build-etcd || echo "there is no etcd 3.4, so the tests that need it are skipped" >&2
-    unpack nginx nginx .build-nginx || echo "there is no nginx, so the tests that need it are skipped" >&2
+        echo "there is no Prometheus, so the tests of alerts cannot run" >&2
+    unpack rsyslog rsyslogd .build-rsyslog || echo "there is no rsyslog, so the tests that need it cannot run" >&2
+    unpack etcd-server etcd .build-etcd || echo "there is no etcd 3.4, so the tests that need it cannot run" >&2
+    unpack nginx nginx .build-nginx || echo "there is no nginx, so the tests that need it cannot run" >&2
     unpack haproxy haproxy .build-haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 ||
-        echo "there is no HAProxy, so the tests that need it are skipped" >&2
+        echo "there is no HAProxy, so the tests that need it cannot run" >&2
 fi
 
 missing=()

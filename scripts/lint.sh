@@ -11,7 +11,7 @@ forbid() {
     local reason="$1" pattern="$2"
     shift 2
     local hits
-    hits="$(git grep -nE "$pattern" -- "$@" ':!Sources/Transport/Wire/*.pb.swift')" || return 0
+    hits="$(git grep -nE "$pattern" -- "$@" ':!*.pb.swift')" || return 0
     printf '%s:\n%s\n' "$reason" "$hits"
     status=1
 }
@@ -26,6 +26,9 @@ done
 
 # Large cycles of files, and directories that use a higher one.
 scripts/check-structure.py || status=1
+
+# Sizes, thread ownership, hand-written protobuf and names.
+scripts/check-rules.py || status=1
 
 # Planted bugs quote the code that they change.
 scripts/planted-bugs.py --check || status=1

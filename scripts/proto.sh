@@ -1,18 +1,34 @@
 #!/usr/bin/env bash
-# Generates Sources/Transport/Wire from proto/ with protoc and the plugin of the swift-protobuf version in Package.swift.
-# The result is committed, so that a build needs neither.
+# Generates Swift code with protoc and the plugin of the swift-protobuf version in Package.swift: Sources/Common/Wire from
+# proto/, and Sources/Common/Formats from proto/formats/. The result is committed, so that a build needs neither tool.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The second package has the well-known types.
 scripts/install-deps.sh protobuf-compiler libprotobuf-dev
 if [ -z "${PROTOC_GEN_SWIFT:-}" ]; then
-    swift build -c release --scratch-path .build-tools --product protoc-gen-swift
-    PROTOC_GEN_SWIFT="$(swift build -c release --scratch-path .build-tools --show-bin-path)/protoc-gen-swift"
+    swift build --scratch-path .build-tools -debug-info-format none --product protoc-gen-swift
+    PROTOC_GEN_SWIFT="$PWD/.build-tools/debug/protoc-gen-swift"
 fi
 
-rm -f Sources/Transport/Wire/*.pb.swift
-protoc --proto_path=proto --plugin=protoc-gen-swift="$PROTOC_GEN_SWIFT" \
-    --swift_out=Sources/Transport/Wire --swift_opt=Visibility=Package \
-    proto/*.proto
-git --no-pager diff --stat -- Sources/Transport/Wire
+# $1: the directory of the module; the rest: options and files.
+generate() {
+    local module="$1"
+    shift
+    rm -f "$module"/*.pb.swift
+    protoc --proto_path=proto --plugin=protoc-gen-swift="$PROTOC_GEN_SWIFT" --swift_out="$module" \
+        --swift_opt=Visibility=Package --swift_opt=FileNaming=DropPath "$@"
+}
+
+# The formats use messages of the API, so the generator must know their module.
+mappings=.build-tools/modules.txt
+mkdir -p .build-tools Sources/Common/Formats
+{
+    echo 'mapping { module_name: "MoonraftWire"'
+    for file in proto/*.proto; do echo "proto_file_path: \"${file#proto/}\""; done
+    echo '}'
+} >"$mappings"
+
+generate Sources/Common/Wire proto/*.proto
+generate Sources/Common/Formats --swift_opt=ProtoPathModuleMappings="$mappings" proto/formats/*.proto
+git --no-pager diff --stat -- Sources/Common

@@ -3,8 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# The last commit of 0.4.0.
-commit=3f5b8668f4d2d8937c0828bc169b9f8d127e7811
+# The last commit of 0.5.0.
+commit=d0b777e59d44a4270be24dfbc12db240f925eab7
 previous="$PWD/.build-previous/$commit"
 
 if [ ! -x "$previous/bin/moonraft" ]; then

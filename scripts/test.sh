@@ -42,7 +42,8 @@ simulate() {
 # with deadlines too little CPU time.
 end_to_end() {
     scripts/venv.sh >/dev/null &&
-        MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" Tests/e2e/run.sh -n 2 "${@:2}"
+        E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" \
+            scripts/watch-tests.py Tests/e2e/run.sh -n 2 "${@:2}"
 }
 
 costs() {
@@ -52,6 +53,7 @@ costs() {
 if [ "${1:-}" = --long ]; then
     build || exit 1
     stage "instructions and allocations" costs
+    stage ThreadSanitizer scripts/test-threads.sh
     stage soak scripts/torture.sh soak
     stage simulation simulate 2000 --require-marks
     stage "examples and the library's documents" scripts/test-examples.sh
@@ -67,10 +69,10 @@ else
     stage documents python3 scripts/check-docs.py
     stage builds build
     [[ " ${failed[*]} " != *" builds "* ]] || exit 1
-    stage "unit tests" swift test --skip-build "${debug[@]}"
+    stage "unit tests" scripts/watch-tests.py swift test --skip-build "${debug[@]}"
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
     stage simulation simulate 200
-    stage library scripts/test-library.sh
+    stage library scripts/watch-tests.py scripts/test-library.sh
     stage "end-to-end tests" end_to_end bin -m "not long"
 fi
 

@@ -59,7 +59,8 @@ import Testing
     }
 
     @Test func withoutALeaderOnlySomeRequestsContinue() {
-        var (read, status) = (state(at: .user), state(at: .user))
+        var read = state(at: .user)
+        var status = state(at: .user)
         _ = read.decided(.wait(for: .readIndex))
         #expect(read.resumed(failure: .noLeader) == .reject(.noLeader))
         _ = status.decided(.wait(for: .readIndexIfPossible))
@@ -90,7 +91,8 @@ import Testing
     }
 
     @Test func aRecordThatCannotBeWrittenRejectsTheRequestButKeepsAnEarlierReason() {
-        var (allowed, denied) = (state(at: .audit), state(at: .authz))
+        var allowed = state(at: .audit)
+        var denied = state(at: .authz)
         _ = allowed.decided(.wait(for: .auditRecord))
         #expect(allowed.resumed(failure: stalled) == .reject(stalled))
         _ = denied.decided(.deny(frozen))

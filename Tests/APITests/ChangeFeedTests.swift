@@ -32,9 +32,8 @@ import Testing
 
     /// The sources of a feed that is behind, and of one that gets its events from the bus.
     private func sources(_ served: ServedNode) throws -> [FeedSource] {
-        let (old, live) = (
-            FeedSource(node: served.node) { fatalError($0) }, FeedSource(node: served.node) { fatalError($0) }
-        )
+        let old = FeedSource(node: served.node) { fatalError($0) }
+        let live = FeedSource(node: served.node) { fatalError($0) }
         let newest = served.node.store.currentRevision
         old.skip(through: newest)
         _ = try served.node.store.history(
@@ -211,7 +210,11 @@ import Testing
 
     @Test func eachCounterOfAFeedHasItsSeries() {
         var feed = FeedStatistics(id: "f", isCritical: false)
-        (feed.behind, feed.secondsBehind, feed.retries, feed.skipped, feed.gaps) = (1, 2.5, 3, 4, 5)
+        feed.behind = 1
+        feed.secondsBehind = 2.5
+        feed.retries = 3
+        feed.skipped = 4
+        feed.gaps = 5
         feed.problem = "away"
         #expect(feed.line == "    feed f: 1 revisions and 2 s behind: away\n")
         let thread = PluginThreadStatistics(
@@ -242,7 +245,8 @@ import Testing
     }
 
     @Test func followersBelieveOnlyThePresentLeaderAboutItsFeeds() {
-        let (leader, follower) = (SharedFeeds(), SharedFeeds())
+        let leader = SharedFeeds()
+        let follower = SharedFeeds()
         let sent = Mutex([[String]]())
         leader.send { lines in sent.withLock { $0.append(lines) } }
         for revision in [Int64(5), 5, 6] { leader.share([("a", revision), ("b", 1)], term: 3) }

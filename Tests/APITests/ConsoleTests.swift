@@ -34,21 +34,48 @@ import Testing
             var options = APIOptions()
             options.quotaBytes = 12
             var loop = idle
-            (loop.rpc.connectionsOpen, loop.watchStreams, loop.watchers) = (10, 20, 30)
-            (loop.slowWatchers, loop.pendingEvents) = (40, 50)
+            loop.rpc.connectionsOpen = 10
+            loop.watchStreams = 20
+            loop.watchers = 30
+            loop.slowWatchers = 40
+            loop.pendingEvents = 50
             var statistics = ConsoleStatistics(node: still.node, options: options) { peers }
             statistics.update([loop, loop], now: 0)
 
             var expected = Moonraftpb_ConsoleFiguresResponse()
-            (expected.header, expected.leader, expected.commitIndex, expected.appliedIndex) = (still.header(1), 3, 5, 4)
-            (expected.dbSize, expected.dbSizeInUse, expected.dbSizeQuota) = (7, 6, 12)
+            expected.header = still.header(1)
+            expected.leader = 3
+            expected.commitIndex = 5
+            expected.appliedIndex = 4
+            expected.dbSize = 7
+            expected.dbSizeInUse = 6
+            expected.dbSizeQuota = 12
             expected.compactRevision = still.node.store.compactRevision
             expected.alarms = [
-                .with { ($0.memberID, $0.alarm) = (8, .nospace) }, .with { ($0.memberID, $0.alarm) = (9, .corrupt) },
+                .with {
+                    $0.memberID = 8
+                    $0.alarm = .nospace
+                },
+                .with {
+                    $0.memberID = 9
+                    $0.alarm = .corrupt
+                },
             ]
-            expected.peers = [.with { ($0.id, $0.connected) = (8, true) }, .with { ($0.id, $0.lag) = (9, 11) }]
-            (expected.connections, expected.watchStreams, expected.watchers) = (20, 40, 60)
-            (expected.slowWatchers, expected.waitingRevisions) = (80, 100)
+            expected.peers = [
+                .with {
+                    $0.id = 8
+                    $0.connected = true
+                },
+                .with {
+                    $0.id = 9
+                    $0.lag = 11
+                },
+            ]
+            expected.connections = 20
+            expected.watchStreams = 40
+            expected.watchers = 60
+            expected.slowWatchers = 80
+            expected.waitingRevisions = 100
             #expect(try Moonraftpb_ConsoleFiguresResponse(serializedBytes: statistics.latest) == expected)
         }
     }
@@ -56,7 +83,8 @@ import Testing
     @Test func theStatisticsShowTheCallsSinceTheLastSample() throws {
         try withStillNode { still in
             var statistics = ConsoleStatistics(node: still.node, options: APIOptions()) { [] }
-            var (one, other) = (idle, idle)
+            var one = idle
+            var other = idle
             for method in [MoonraftAPI.Method.put, .status] {
                 one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 2_000_000_000)
             }
@@ -86,7 +114,10 @@ import Testing
             let changes = try Moonraftpb_ConsoleActivityResponse(serializedBytes: try #require(activity.changes))
             #expect(changes.watchers.map(\.behind) == Array((3...12).reversed()) && changes.plugins.isEmpty)
             let slowest = Moonraftpb_ConsoleWatcher.with {
-                ($0.peer, $0.key, $0.rangeEnd, $0.behind) = ("p", Data([1]), Data([2]), 12)
+                $0.peer = "p"
+                $0.key = Data([1])
+                $0.rangeEnd = Data([2])
+                $0.behind = 12
             }
             #expect(changes.watchers.first == slowest)
             activity.update(watchers)

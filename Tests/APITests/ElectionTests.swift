@@ -22,7 +22,10 @@ import Testing
     }
 
     private func proclamation(_ leader: V3electionpb_LeaderKey, _ value: String) -> [UInt8] {
-        V3electionpb_ProclaimRequest.with { ($0.leader, $0.value) = (leader, Data(value.utf8)) }.encoded
+        V3electionpb_ProclaimRequest.with {
+            $0.leader = leader
+            $0.value = Data(value.utf8)
+        }.encoded
     }
 
     private func resignation(_ leader: V3electionpb_LeaderKey) -> [UInt8] {
@@ -100,7 +103,10 @@ import Testing
         try withNode { served in
             let first: V3electionpb_CampaignResponse = try enter(served, .campaign, lease: 26, "one").take()
             var key = V3electionpb_LeaderKey()
-            (key.name, key.key, key.rev, key.lease) = (Data("q".utf8), Data("q/1a".utf8), 2, 26)
+            key.name = Data("q".utf8)
+            key.key = Data("q/1a".utf8)
+            key.rev = 2
+            key.lease = 26
             #expect(first.leader == key && first.header == served.header(2))
             for (value, version) in [("one", Int64(1)), ("two", 2)] {
                 let again: V3electionpb_CampaignResponse = try served.ask(

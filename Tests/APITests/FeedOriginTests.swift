@@ -31,7 +31,8 @@ import Testing
         var present = FeedOrigins(floor: 0)
         let steps = [UInt64(2), 2, 3].map { present.start($0, of: cluster) }
         #expect(steps == [["a": 10], [:], ["b": 20]])
-        var (late, restored) = (FeedOrigins(floor: 0), FeedOrigins(floor: 40))
+        var late = FeedOrigins(floor: 0)
+        var restored = FeedOrigins(floor: 40)
         let found = [late.start(4, of: cluster), restored.start(4, of: cluster)]
         #expect(found == [["a": 10, "b": 20], ["a": 40, "b": 40]])
     }

@@ -40,7 +40,11 @@ import Testing
         #"{"key" : "Zm\r\n8=\n","rangeEnd":"ZnA\u003D","count_only":true}"#,
         #"{"key":"YQ==","key":"Zm8=","range_end":"ZnA=","count_only":true}"#,
     ]) func sameRequest(_ json: String) throws {
-        let expected = Range.with { ($0.key, $0.rangeEnd, $0.countOnly) = (Data("fo".utf8), Data("fp".utf8), true) }
+        let expected = Range.with {
+            $0.key = Data("fo".utf8)
+            $0.rangeEnd = Data("fp".utf8)
+            $0.countOnly = true
+        }
         #expect(try read(json, Range.self) == [expected])
     }
 
@@ -81,7 +85,8 @@ import Testing
         for number in [Int(Int32.min), Int(Int32.max)] {
             #expect(try read(#"{"sort_order":\#(number)}"#, Range.self).first?.sortOrder.rawValue == number)
         }
-        let (beyond, message) = (-(1 << 32) - 1, "a number is out of range")
+        let beyond = -(1 << 32) - 1
+        let message = "a number is out of range"
         #expect(error(#"{"sort_order":\#(beyond)}"#, Range.self)?.hasSuffix(message) == true)
         #expect(error(#"{"compare":[{},{"target":\#(beyond)}]}"#, Txn.self)?.hasSuffix(message) == true)
         let watch = #"{"create_request":{"filters":[0,\#(beyond)]}}"#
@@ -124,17 +129,30 @@ import Testing
     }
 
     @Test func responsesAreThoseOfEtcd() throws {
-        let record = Mvccpb_KeyValue.with { ($0.key, $0.createRevision, $0.modRevision) = (Data([0xFB, 0xFF]), 2, 3) }
+        let record = Mvccpb_KeyValue.with {
+            $0.key = Data([0xFB, 0xFF])
+            $0.createRevision = 2
+            $0.modRevision = 3
+        }
         let range = Etcdserverpb_RangeResponse.with {
-            ($0.header.clusterID, $0.header.revision) = (.max, 5)
-            ($0.kvs, $0.more, $0.count) = ([record, record], true, 9)
+            $0.header.clusterID = .max
+            $0.header.revision = 5
+            $0.kvs = [record, record]
+            $0.more = true
+            $0.count = 9
         }
         let header = #""header":{"cluster_id":"18446744073709551615","revision":"5"}"#
         let kv = #"{"key":"+/8=","create_revision":"2","mod_revision":"3"}"#
         #expect(try write(range, "kv/range") == #"{\#(header),"kvs":[\#(kv),\#(kv)],"more":true,"count":"9"}"#)
         let watch = Etcdserverpb_WatchResponse.with {
-            ($0.watchID, $0.cancelReason) = (-1, "a \"b\"\n")
-            $0.events = [.with { ($0.type, $0.kv) = (.delete, Mvccpb_KeyValue()) }]
+            $0.watchID = -1
+            $0.cancelReason = "a \"b\"\n"
+            $0.events = [
+                .with {
+                    $0.type = .delete
+                    $0.kv = Mvccpb_KeyValue()
+                }
+            ]
         }
         #expect(
             try write(watch, "watch")

@@ -20,7 +20,10 @@ import Testing
 
 @Test func aWriteIsDroppedIfItsClientGivesUpWhileItWaitsForSpace() throws {
     let quota = 1 << 20
-    try withNode(options: { ($0.quotaBytes, $0.maxSpaceWait) = (Int64(quota), .seconds(60)) }) { served in
+    try withNode(options: {
+        $0.quotaBytes = Int64(quota)
+        $0.maxSpaceWait = .seconds(60)
+    }) { served in
         func isWaiting() -> Bool { (try? served.onLoop { !$0.context.spaceWaiters.isEmpty }) == true }
         // As if earlier writes had claimed all space.
         try served.onLoop { $0.context.waitingWriteBytes += quota }

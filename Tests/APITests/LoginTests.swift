@@ -46,7 +46,9 @@ import Testing
         try withNode(options: { $0.passwordCost = 5 }) { served in
             #expect(served.call(.authenticate, Encoded.names("root", "x")) == RPCStatus(ApplyError.authNotEnabled))
             let without = Etcdserverpb_AuthUserAddRequest.with {
-                ($0.name, $0.password, $0.options.noPassword) = ("machine", "secret", true)
+                $0.name = "machine"
+                $0.password = "secret"
+                $0.options.noPassword = true
             }
             #expect(served.call(.userAdd, without.encoded) == .ok)
             served.switchAuthenticationOn()
@@ -79,7 +81,8 @@ import Testing
 
     @Test func theHeaderTokenWinsOverAuthorization() throws {
         try withUsers { served, root, guest throws in
-            let (strong, weak) = (try #require(root.first).1, try #require(guest.first).1)
+            let strong = try #require(root.first).1
+            let weak = try #require(guest.first).1
             let cases: [(CallHeaders, RPCStatus)] = [
                 ([("authorization", strong)], .ok), ([("authorization", "Bearer " + strong)], .ok),
                 ([("authorization", strong), ("token", weak)], .permissionDenied),
@@ -165,7 +168,10 @@ import Testing
             #expect(served.write("open", as: [("token", "wrong")]) == .invalidToken)
             // A user with a password has only that one.
             #expect(served.call(.authenticate, Encoded.names("root", "sesame")) == failed)
-            let without = Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.options.noPassword) = ("ann", true) }
+            let without = Etcdserverpb_AuthUserAddRequest.with {
+                $0.name = "ann"
+                $0.options.noPassword = true
+            }
             #expect(served.call(.userAdd, without.encoded, metadata: root) == .ok)
             #expect(served.call(.status, metadata: try served.logIn("ann", "sesame")) == .ok)
         }

@@ -156,7 +156,7 @@ import Testing
             #expect(still.isWaiting(try still.open(.put, put)))
             #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
             #expect(try still.onLoop { $0.context.heldBytes } > put.count)
-            try still.onLoop { $0.context.heldBytes += LoopContext.maximumHeldBytes }
+            try still.onLoop { $0.context.heldBytes += LoopContext.maxHeldBytes }
             #expect(try still.outcome(.put, put) == tooMany)
         }
     }
@@ -174,7 +174,13 @@ import Testing
             #expect(try served.outcome(.leaseGrant) == RPCStatus(.resourceExhausted, text))
             #expect(eventually { served.node.status.hasNoSpaceAlarm })
             let alarms: Etcdserverpb_AlarmResponse = try served.ask(.alarm)
-            #expect(alarms.alarms == [.with { ($0.memberID, $0.alarm) = (served.node.memberID, .nospace) }])
+            #expect(
+                alarms.alarms == [
+                    .with {
+                        $0.memberID = served.node.memberID
+                        $0.alarm = .nospace
+                    }
+                ])
             #expect(served.write("k") == RPCStatus(.resourceExhausted, text))
             // As in etcd, locks keep the text of an error but not its code.
             for lease in [Int64(0), 1] {
@@ -191,14 +197,14 @@ import Testing
         try withStillNode { still in
             let steps = try still.onLoop { loop -> [String] in
                 var steps: [String] = []
-                loop.context.heldBytes = LoopContext.maximumHeldBytes - 3
+                loop.context.heldBytes = LoopContext.maxHeldBytes - 3
                 for size in [4, 3, 1] {
                     [UInt8](repeating: 0, count: size).withUnsafeBytes { message in
                         loop.context.hold(message, while: { _ in }) { error, _ in
                             if error == .tooManyRequests { steps.append("refused \(size)") }
                         }
                     }
-                    steps.append("room \(LoopContext.maximumHeldBytes - loop.context.heldBytes)")
+                    steps.append("room \(LoopContext.maxHeldBytes - loop.context.heldBytes)")
                 }
                 return steps
             }

@@ -69,7 +69,8 @@ import Testing
 
     @Test func eachStateOfTheMemberHasAGaugeOfItsOwn() throws {
         try withStillNode { still in
-            let (status, id) = (still.node.status, still.node.memberID)
+            let status = still.node.status
+            let id = still.node.memberID
             let own = String(id, radix: 16)
             let gauges = [
                 "etcd_server_has_leader", "etcd_server_is_leader", "etcd_server_is_learner",
@@ -109,12 +110,20 @@ import Testing
 
     @Test func theCountersOfAllLoopsAreAdded() throws {
         var loop = LoopStatistics(rpc: ServerStatistics(methodCount: MoonraftAPI.Method.allCases.count))
-        (loop.watchStreams, loop.watchers, loop.slowWatchers, loop.pendingEvents) = (1, 2, 3, 4)
-        (loop.eventsSent, loop.slowRequests) = (5, 6)
-        (loop.rpc.messageBytesIn, loop.rpc.messageBytesOut, loop.rpc.connectionsOpen) = (7, 8, 9)
+        loop.watchStreams = 1
+        loop.watchers = 2
+        loop.slowWatchers = 3
+        loop.pendingEvents = 4
+        loop.eventsSent = 5
+        loop.slowRequests = 6
+        loop.rpc.messageBytesIn = 7
+        loop.rpc.messageBytesOut = 8
+        loop.rpc.connectionsOpen = 9
         loop.rpc.rejections[ConnectionRefusal.flood.rawValue] = 10
         let watch = MoonraftAPI.Method.watch.rawValue
-        (loop.rpc.started[watch], loop.rpc.messagesReceived[watch], loop.rpc.messagesSent[watch]) = (11, 12, 13)
+        loop.rpc.started[watch] = 11
+        loop.rpc.messagesReceived[watch] = 12
+        loop.rpc.messagesSent[watch] = 13
         loop.clientVersions.count(nil, isUnary: false)
         loop.rpc.durations.observe(MoonraftAPI.Method.put.id, isOK: false, nanoseconds: 250_000_000)
         let labels = #"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#
@@ -146,7 +155,8 @@ import Testing
     @Test func eachCounterOfAPeerHasItsSeries() throws {
         try withStillNode { still in
             let ends = "{Local=\"\(String(still.node.memberID, radix: 16))\",Remote=\"ab\"}"
-            let (to, from) = (#"{To="ab"}"#, #"{From="ab"}"#)
+            let to = #"{To="ab"}"#
+            let from = #"{From="ab"}"#
             let series: [(PeerCounters.Cell, String)] = [
                 (.isActive, "active_peers\(ends)"), (.disconnects, "disconnected_peers_total\(ends)"),
                 (.sentBytes, "peer_sent_bytes_total\(to)"), (.receivedBytes, "peer_received_bytes_total\(from)"),

@@ -33,7 +33,10 @@ func withUsers(
     }
 
     private func grant(_ id: Int64) -> [UInt8] {
-        Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (id, 600) }.encoded
+        Etcdserverpb_LeaseGrantRequest.with {
+            $0.id = id
+            $0.ttl = 600
+        }.encoded
     }
 
     @Test func aUserWithoutKeyPermissionsMayMakeOnlyTheCallsOpenToAll() throws {
@@ -122,7 +125,8 @@ func withUsers(
             let without = served.node.auth
             let permission = Encoded.permission("guest", .read, "w", to: "x")
             #expect(served.call(.roleGrantPermission, permission, metadata: root) == .ok)
-            let (one, many) = (Encoded.range("w1") { $0.serializable = true }, Encoded.range("w", to: "x"))
+            let one = Encoded.range("w1") { $0.serializable = true }
+            let many = Encoded.range("w", to: "x")
             let reads: [(MoonraftAPI.Method, [UInt8])] = [
                 (.range, one), (.range, many), (.rangeStream, one),
                 (.txn, Encoded.txn(reading: "w1", serializable: true)),
@@ -176,7 +180,10 @@ func withUsers(
     @Test func theKeysOfALeaseAreOnlyForThoseWhoHavePermissionToAllOfThem() throws {
         try withUsers { served, root, guest throws in
             #expect(served.call(.leaseGrant, grant(1), metadata: root) == .ok)
-            let withKeys = Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (1, true) }.encoded
+            let withKeys = Etcdserverpb_LeaseTimeToLiveRequest.with {
+                $0.id = 1
+                $0.keys = true
+            }.encoded
             func outcomes() throws -> [RPCStatus] {
                 let renewal = try served.open(.leaseKeepAlive, Encoded.id(1), as: guest)
                 renewal.closeSend()
@@ -247,7 +254,10 @@ func withUsers(
     }
 
     @Test func aWatchEndsWhenItNeedsAUserOrItsUserGetsAnotherPassword() throws {
-        try withNode(options: { ($0.passwordCost, $0.passwordChangeEndsWatches) = (4, true) }) { served in
+        try withNode(options: {
+            $0.passwordCost = 4
+            $0.passwordChangeEndsWatches = true
+        }) { served in
             func ended(_ stream: BlockingStream) throws -> String {
                 let response: Etcdserverpb_WatchResponse = try stream.take()
                 #expect(response.canceled && !response.created && response.watchID == 4)
@@ -258,7 +268,8 @@ func withUsers(
             #expect(try early.take(Etcdserverpb_WatchResponse.self).created)
             served.switchAuthenticationOn()
             #expect(try ended(early) == RPCStatus(ApplyError.userNameEmpty).description)
-            let (root, guest) = (try served.logIn("root"), try served.logIn("guest"))
+            let root = try served.logIn("root")
+            let guest = try served.logIn("guest")
             let watch = try served.open(.watch, request, as: guest)
             #expect(try !watch.take(Etcdserverpb_WatchResponse.self).canceled)
             #expect(served.call(.userChangePassword, Encoded.names("guest", "new"), metadata: root) == .ok)

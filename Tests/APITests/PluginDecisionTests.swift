@@ -194,7 +194,8 @@ import Testing
         try withNode(plugin: (["authz"], "return { authz = function() end }")) { served in
             let engine = try served.engine()
             engine.required.store(1, ordering: .releasing)
-            let (put, range) = (Encoded.put("k"), Encoded.range("k"))
+            let put = Encoded.put("k")
+            let range = Encoded.range("k")
             let calls = [try served.open(.put, put), try served.open(.rangeStream, range)]
             #expect(calls.allSatisfy(served.isWaiting))
             #expect(try served.onLoop { $0.context.heldBytes } == put.count + range.count)

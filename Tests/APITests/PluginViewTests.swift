@@ -36,7 +36,16 @@ import Testing
 
     @Test func eachOptionOfARequestHasItsField() throws {
         let ranges: [([UInt8], (inout PluginOp) -> Void)] = [
-            (Encoded.range("a", to: "b") { ($0.limit, $0.revision) = (3, 4) }, { ($0.limit, $0.revision) = (3, 4) }),
+            (
+                Encoded.range("a", to: "b") {
+                    $0.limit = 3
+                    $0.revision = 4
+                },
+                {
+                    $0.limit = 3
+                    $0.revision = 4
+                }
+            ),
             (Encoded.range("a", to: "b") { $0.keysOnly = true }, { $0.keysOnly = true }),
             (Encoded.range("a", to: "b") { $0.countOnly = true }, { $0.countOnly = true }),
             (Encoded.range("a", to: "b") { $0.serializable = true }, { $0.serializable = true }),
@@ -47,7 +56,16 @@ import Testing
             }
         }
         let puts: [(Etcdserverpb_PutRequest, (inout PluginOp) -> Void)] = [
-            (.with { ($0.value, $0.lease) = (Data([1]), 7) }, { ($0.value, $0.lease) = ([1], 7) }),
+            (
+                .with {
+                    $0.value = Data([1])
+                    $0.lease = 7
+                },
+                {
+                    $0.value = [1]
+                    $0.lease = 7
+                }
+            ),
             (.with { $0.prevKv = true }, { $0.previousKV = true }),
             (.with { $0.ignoreValue = true }, { $0.ignoreValue = true }),
             (.with { $0.ignoreLease = true }, { $0.ignoreLease = true }),
@@ -56,9 +74,14 @@ import Testing
             #expect(try seen(.put, Encoded.name("k") + put.encoded).ops == [op(.put, "k", fields)])
         }
         let watch = Etcdserverpb_WatchCreateRequest.with {
-            ($0.rangeEnd, $0.startRevision, $0.prevKv) = (Data("z".utf8), 5, true)
+            $0.rangeEnd = Data("z".utf8)
+            $0.startRevision = 5
+            $0.prevKv = true
         }
-        let watched = op(.watch, "\0", to: "z") { ($0.revision, $0.previousKV) = (5, true) }
+        let watched = op(.watch, "\0", to: "z") {
+            $0.revision = 5
+            $0.previousKV = true
+        }
         #expect(try seen(.watch, watch.encoded).ops == [watched])
     }
 
@@ -67,7 +90,11 @@ import Testing
         var names: [(MoonraftAPI.Method, [UInt8], String)] = [
             (.memberAdd, Etcdserverpb_MemberAddRequest.with { $0.peerUrls = urls }.encoded, "http://a:1,http://b:1"),
             (
-                .memberUpdate, Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (1, urls) }.encoded,
+                .memberUpdate,
+                Etcdserverpb_MemberUpdateRequest.with {
+                    $0.id = 1
+                    $0.peerUrls = urls
+                }.encoded,
                 "http://a:1,http://b:1"
             ),
             (.userGrantRole, Encoded.names("ann", "dev"), "ann dev"),
@@ -85,7 +112,12 @@ import Testing
         ]
         for method in named { names.append((method, Encoded.names("ann", "password"), "ann")) }
         for (method, message, name) in names { #expect(try seen(method, message).name == name, "\(method)") }
-        let grant = try seen(.leaseGrant, Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 60) }.encoded)
+        let grant = try seen(
+            .leaseGrant,
+            Etcdserverpb_LeaseGrantRequest.with {
+                $0.id = 7
+                $0.ttl = 60
+            }.encoded)
         #expect(grant.lease == 7 && grant.ttl == 60)
         for method in [MoonraftAPI.Method.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive] {
             #expect(try seen(method, Encoded.id(7)).lease == 7)
@@ -95,16 +127,33 @@ import Testing
 
     private var transaction: Etcdserverpb_TxnRequest {
         var inner = Etcdserverpb_TxnRequest()
-        inner.compare = [.with { ($0.key, $0.target, $0.value) = (Data("f".utf8), .value, Data([1])) }]
+        inner.compare = [
+            .with {
+                $0.key = Data("f".utf8)
+                $0.target = .value
+                $0.value = Data([1])
+            }
+        ]
         inner.success = [.with { $0.requestPut.key = Data("g".utf8) }]
         var txn = Etcdserverpb_TxnRequest()
         txn.compare = [
-            .with { ($0.key, $0.rangeEnd) = (Data("a".utf8), Data("z".utf8)) },
-            .with { ($0.key, $0.target, $0.result, $0.modRevision) = (Data("b".utf8), .mod, .greater, 6) },
+            .with {
+                $0.key = Data("a".utf8)
+                $0.rangeEnd = Data("z".utf8)
+            },
+            .with {
+                $0.key = Data("b".utf8)
+                $0.target = .mod
+                $0.result = .greater
+                $0.modRevision = 6
+            },
         ]
         txn.success = [
             .with { $0.requestRange.key = Data("c".utf8) },
-            .with { ($0.requestDeleteRange.key, $0.requestDeleteRange.prevKv) = (Data("d".utf8), true) },
+            .with {
+                $0.requestDeleteRange.key = Data("d".utf8)
+                $0.requestDeleteRange.prevKv = true
+            },
         ]
         txn.failure = [.with { $0.requestPut.key = Data("e".utf8) }, .with { $0.requestTxn = inner }]
         return txn
@@ -113,11 +162,23 @@ import Testing
     @Test func aTransactionIsAFlatListWithPaths() throws {
         let expected = [
             op(.compare, "a", to: "z") { $0.path = "compare.0" },
-            op(.compare, "b") { ($0.path, $0.target, $0.result, $0.number) = ("compare.1", .mod, .greater, 6) },
+            op(.compare, "b") {
+                $0.path = "compare.1"
+                $0.target = .mod
+                $0.result = .greater
+                $0.number = 6
+            },
             op(.range, "c") { $0.path = "success.0" },
-            op(.deleteRange, "d") { ($0.path, $0.previousKV) = ("success.1", true) },
+            op(.deleteRange, "d") {
+                $0.path = "success.1"
+                $0.previousKV = true
+            },
             op(.put, "e") { $0.path = "failure.0" },
-            op(.compare, "f") { ($0.path, $0.target, $0.value) = ("failure.1.compare.0", .value, [1]) },
+            op(.compare, "f") {
+                $0.path = "failure.1.compare.0"
+                $0.target = .value
+                $0.value = [1]
+            },
             op(.put, "g") { $0.path = "failure.1.success.0" },
         ]
         #expect(try seen(.txn, transaction.encoded).ops == expected)
@@ -145,20 +206,40 @@ import Testing
         }
         for flag in 0..<3 {
             var range = Etcdserverpb_RangeRequest()
-            (range.key, range.limit, range.revision, range.sortOrder, range.sortTarget) = (
-                Data([1]), 3, 4, .ascend, .mod
-            )
-            (range.serializable, range.keysOnly, range.countOnly) = (flag == 0, flag == 1, flag == 2)
-            (range.minModRevision, range.maxModRevision, range.minCreateRevision, range.maxCreateRevision) = (
-                5, 6, 7, 8
-            )
-            let narrowed = try changed(.rangeStream, range.encoded) { ($0.key, $0.rangeEnd, $0.limit) = ([2], [3], 9) }
-            (range.key, range.rangeEnd, range.limit) = (Data([2]), Data([3]), 9)
+            range.key = Data([1])
+            range.limit = 3
+            range.revision = 4
+            range.sortOrder = .ascend
+            range.sortTarget = .mod
+            range.serializable = flag == 0
+            range.keysOnly = flag == 1
+            range.countOnly = flag == 2
+            range.minModRevision = 5
+            range.maxModRevision = 6
+            range.minCreateRevision = 7
+            range.maxCreateRevision = 8
+            let narrowed = try changed(.rangeStream, range.encoded) {
+                $0.key = [2]
+                $0.rangeEnd = [3]
+                $0.limit = 9
+            }
+            range.key = Data([2])
+            range.rangeEnd = Data([3])
+            range.limit = 9
             #expect(try Etcdserverpb_RangeRequest(serializedBytes: narrowed) == range)
             var put = Etcdserverpb_PutRequest()
-            (put.key, put.prevKv, put.ignoreValue, put.ignoreLease) = (Data([1]), flag == 0, flag == 1, flag == 2)
-            let moved = try changed(.put, put.encoded) { ($0.key, $0.value, $0.lease) = ([2], [3], 9) }
-            (put.key, put.value, put.lease) = (Data([2]), Data([3]), 9)
+            put.key = Data([1])
+            put.prevKv = flag == 0
+            put.ignoreValue = flag == 1
+            put.ignoreLease = flag == 2
+            let moved = try changed(.put, put.encoded) {
+                $0.key = [2]
+                $0.value = [3]
+                $0.lease = 9
+            }
+            put.key = Data([2])
+            put.value = Data([3])
+            put.lease = 9
             #expect(try Etcdserverpb_PutRequest(serializedBytes: moved) == put)
         }
         let widened = try changed(.deleteRange, Encoded.range("a")) { $0.rangeEnd = Array("b".utf8) }

@@ -94,19 +94,35 @@ import Testing
             #expect(try !leaves { $0.countOnly = true })
             #expect(try !leaves { $0.limit = 4 })
             #expect(try leaves { $0.limit = 5 })
-            #expect(try leaves { ($0.limit, $0.sortOrder) = (1, .descend) })
-            #expect(try leaves { ($0.limit, $0.sortTarget) = (1, .mod) })
-            #expect(try leaves { ($0.limit, $0.minModRevision) = (1, 1) })
+            #expect(
+                try leaves {
+                    $0.limit = 1
+                    $0.sortOrder = .descend
+                })
+            #expect(
+                try leaves {
+                    $0.limit = 1
+                    $0.sortTarget = .mod
+                })
+            #expect(
+                try leaves {
+                    $0.limit = 1
+                    $0.minModRevision = 1
+                })
         }
     }
 
     @Test(arguments: [Int64(1), 2000])
     func aResponseMayBeExactlyAsLongAsTheLimitOnBothThreads(bound: Int64) throws {
         let options = { (options: inout APIOptions) in
-            (options.maxLoopRangeKeys, options.maxResponseBytes) = (bound, 500)
+            options.maxLoopRangeKeys = bound
+            options.maxResponseBytes = 500
         }
         try withNode(options: options) { served in
-            let range = Encoded.range("k", to: "l") { ($0.limit, $0.sortOrder) = (1, .descend) }
+            let range = Encoded.range("k", to: "l") {
+                $0.limit = 1
+                $0.sortOrder = .descend
+            }
             #expect(served.write("k1") == .ok && served.write("k2", String(repeating: "x", count: 200)) == .ok)
             let room = 200 + 500 - (try served.response(.range, range).count)
             #expect(served.write("k2", String(repeating: "x", count: room)) == .ok)
@@ -118,7 +134,9 @@ import Testing
             let rejection = RPCStatus(.resourceExhausted, "grpc: trying to send message larger than max (501 vs. 500)")
             #expect(served.call(.range, range) == rejection)
             let delete = Etcdserverpb_DeleteRangeRequest.with {
-                ($0.key, $0.rangeEnd, $0.prevKv) = (Data("k".utf8), Data("l".utf8), true)
+                $0.key = Data("k".utf8)
+                $0.rangeEnd = Data("l".utf8)
+                $0.prevKv = true
             }
             #expect(served.call(.deleteRange, delete.encoded).code == .resourceExhausted)
             #expect(served.call(.compact, Encoded.compaction(5)) == .ok)

@@ -41,7 +41,8 @@ private func create(_ key: String) -> [UInt8] {
 @Test func aWatchThatLosesItsPermissionIsInTheLog() throws {
     try withNode(options: { $0.passwordCost = 4 }) { served in
         served.switchAuthenticationOn()
-        let (root, guest) = (try served.logIn("root"), try served.logIn("guest"))
+        let root = try served.logIn("root")
+        let guest = try served.logIn("guest")
         let stream = served.client.openStream(Method.watch.path, metadata: guest)
         stream.send(create("open"))
         #expect(try stream.next(Etcdserverpb_WatchResponse.self)?.canceled == false)

@@ -10,10 +10,6 @@ import Testing
 
 @testable import MoonraftAPI
 
-extension SwiftProtobuf.Message {
-    var encoded: [UInt8] { (try? serializedBytes()) ?? [] }
-}
-
 extension BlockingStream {
     /// The next message within five seconds. Nil if the stream ends or nothing comes.
     func next<Message: SwiftProtobuf.Message>(_ type: Message.Type = Message.self) throws -> Message? {

@@ -23,14 +23,23 @@ import Testing
             #expect(served.grantLease(7) == .ok && served.grantLease(8) == .ok)
             for key in ["a", "b"] { #expect(served.call(.put, Encoded.put(key, lease: 7)) == .ok) }
             func ask(_ id: Int64, keys: Bool) throws -> Etcdserverpb_LeaseTimeToLiveResponse {
-                let request = Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (id, keys) }
+                let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
+                    $0.id = id
+                    $0.keys = keys
+                }
                 return try served.ask(.leaseTimeToLive, request.encoded)
             }
             let lease = try ask(7, keys: true)
             #expect(lease.header == served.header(3) && lease.id == 7 && lease.grantedTtl == 600)
             #expect((500...600).contains(lease.ttl) && lease.keys.map(\.asText).sorted() == ["a", "b"])
             #expect(try ask(7, keys: false).keys.isEmpty)
-            #expect(try ask(9, keys: true) == .with { ($0.header, $0.id, $0.ttl) = (served.header(3), 9, -1) })
+            #expect(
+                try ask(9, keys: true)
+                    == .with {
+                        $0.header = served.header(3)
+                        $0.id = 9
+                        $0.ttl = -1
+                    })
             let all: Etcdserverpb_LeaseLeasesResponse = try served.ask(.leaseLeases)
             #expect(all.header == served.header(3) && all.leases.map(\.id).sorted() == [7, 8])
 
@@ -38,7 +47,13 @@ import Testing
             renewals.send(Encoded.id(9))
             for (id, ttl) in [(Int64(7), Int64(600)), (9, 0)] {
                 let renewed: Etcdserverpb_LeaseKeepAliveResponse = try renewals.take()
-                #expect(renewed == .with { ($0.header, $0.id, $0.ttl) = (served.header(3), id, ttl) })
+                #expect(
+                    renewed
+                        == .with {
+                            $0.header = served.header(3)
+                            $0.id = id
+                            $0.ttl = ttl
+                        })
             }
             #expect(served.isWaiting(renewals))
             renewals.closeSend()
@@ -163,11 +178,17 @@ import Testing
             let digest = "sha256:" + String(repeating: "a", count: 64)
             func push(_ index: UInt32, _ text: String) -> RPCStatus {
                 var chunk = Moonraftpb_PluginPutPieceRequest()
-                (chunk.digest, chunk.index, chunk.count, chunk.data) = (digest, index, 2, Data(text.utf8))
+                chunk.digest = digest
+                chunk.index = index
+                chunk.count = 2
+                chunk.data = Data(text.utf8)
                 return served.call(.pluginPutPiece, chunk.encoded)
             }
             func get(_ index: UInt32) -> [UInt8] {
-                Moonraftpb_PluginGetPieceRequest.with { ($0.digest, $0.index) = (digest, index) }.encoded
+                Moonraftpb_PluginGetPieceRequest.with {
+                    $0.digest = digest
+                    $0.index = index
+                }.encoded
             }
             func list() throws -> Moonraftpb_PluginListResponse { try served.ask(.pluginList) }
             #expect(push(1, "second") == .ok)
@@ -180,7 +201,13 @@ import Testing
 
             var new = Moonraftpb_PluginPutSetRequest()
             new.set.bindings = "[[plugin]]"
-            new.set.packages = [.with { ($0.name, $0.version, $0.digest) = ("p", "1.2.3", digest) }]
+            new.set.packages = [
+                .with {
+                    $0.name = "p"
+                    $0.version = "1.2.3"
+                    $0.digest = digest
+                }
+            ]
             let before = Int64(Date().timeIntervalSince1970)
             #expect(served.call(.pluginPutSet, new.encoded) == .ok)
             #expect(served.call(.pluginPutSet, new.encoded).code == .failedPrecondition, "built on no set")
@@ -192,7 +219,12 @@ import Testing
             let listed = try list()
             #expect(listed.sets.map(\.number) == [1, 2] && listed.packages == [digest])
             #expect(listed.head == 2 && listed.active == 0 && listed.activation == 0)
-            #expect(listed.pending == .with { ($0.id, $0.set) = (1, 2) })
+            #expect(
+                listed.pending
+                    == .with {
+                        $0.id = 1
+                        $0.set = 2
+                    })
             let set = try #require(listed.sets.last)
             #expect(set.bindings == "[[plugin]]" && set.packages == new.set.packages)
             #expect(set.created >= before - 1 && set.created <= Int64(Date().timeIntervalSince1970) + 1)

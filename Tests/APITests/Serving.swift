@@ -55,7 +55,9 @@ extension Serving {
     /// The header that a response at this revision must have.
     func header(_ revision: Int64) -> Etcdserverpb_ResponseHeader {
         var header = Etcdserverpb_ResponseHeader()
-        (header.clusterID, header.memberID, header.revision) = (node.clusterID, node.memberID, revision)
+        header.clusterID = node.clusterID
+        header.memberID = node.memberID
+        header.revision = revision
         header.raftTerm = node.status.term.load(ordering: .relaxed)
         return header
     }
@@ -106,15 +108,20 @@ extension Data {
 /// Requests that many tests make.
 enum Encoded {
     static func put(_ key: String, _ value: String = "v", lease: Int64 = 0) -> [UInt8] {
-        Etcdserverpb_PutRequest.with { ($0.key, $0.value, $0.lease) = (Data(key.utf8), Data(value.utf8), lease) }
-            .encoded
+        Etcdserverpb_PutRequest.with {
+            $0.key = Data(key.utf8)
+            $0.value = Data(value.utf8)
+            $0.lease = lease
+        }
+        .encoded
     }
 
     static func range(
         _ key: String, to end: String = "", _ options: (inout Etcdserverpb_RangeRequest) -> Void = { _ in }
     ) -> [UInt8] {
         var range = Etcdserverpb_RangeRequest()
-        (range.key, range.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        range.key = Data(key.utf8)
+        range.rangeEnd = Data(end.utf8)
         options(&range)
         return range.encoded
     }
@@ -123,14 +130,22 @@ enum Encoded {
     static func txn(putting keys: [String], _ value: String = "v") -> [UInt8] {
         var txn = Etcdserverpb_TxnRequest()
         txn.success = keys.map { key in
-            .with { ($0.requestPut.key, $0.requestPut.value) = (Data(key.utf8), Data(value.utf8)) }
+            .with {
+                $0.requestPut.key = Data(key.utf8)
+                $0.requestPut.value = Data(value.utf8)
+            }
         }
         return txn.encoded
     }
 
     static func txn(reading key: String, serializable: Bool = false) -> [UInt8] {
         var txn = Etcdserverpb_TxnRequest()
-        txn.success = [.with { ($0.requestRange.key, $0.requestRange.serializable) = (Data(key.utf8), serializable) }]
+        txn.success = [
+            .with {
+                $0.requestRange.key = Data(key.utf8)
+                $0.requestRange.serializable = serializable
+            }
+        ]
         return txn.encoded
     }
 
@@ -138,7 +153,8 @@ enum Encoded {
         _ key: String, to end: String = "", _ options: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
     ) -> [UInt8] {
         var watch = Etcdserverpb_WatchRequest()
-        (watch.createRequest.key, watch.createRequest.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        watch.createRequest.key = Data(key.utf8)
+        watch.createRequest.rangeEnd = Data(end.utf8)
         options(&watch.createRequest)
         return watch.encoded
     }
@@ -150,32 +166,48 @@ enum Encoded {
     static func name(_ name: String) -> [UInt8] { Etcdserverpb_AuthUserGetRequest.with { $0.name = name }.encoded }
 
     static func compaction(_ revision: Int64) -> [UInt8] {
-        Etcdserverpb_CompactionRequest.with { ($0.revision, $0.physical) = (revision, true) }.encoded
+        Etcdserverpb_CompactionRequest.with {
+            $0.revision = revision
+            $0.physical = true
+        }.encoded
     }
 
     /// Without a value, this is the request of Lock too.
     static func campaign(_ name: String, lease: Int64, _ value: String = "") -> [UInt8] {
-        V3electionpb_CampaignRequest.with { ($0.name, $0.lease, $0.value) = (Data(name.utf8), lease, Data(value.utf8)) }
-            .encoded
+        V3electionpb_CampaignRequest.with {
+            $0.name = Data(name.utf8)
+            $0.lease = lease
+            $0.value = Data(value.utf8)
+        }
+        .encoded
     }
 
     static func alarm(
         _ action: Etcdserverpb_AlarmRequest.AlarmAction, _ type: Etcdserverpb_AlarmType, of member: UInt64
     ) -> [UInt8] {
-        Etcdserverpb_AlarmRequest.with { ($0.action, $0.alarm, $0.memberID) = (action, type, member) }.encoded
+        Etcdserverpb_AlarmRequest.with {
+            $0.action = action
+            $0.alarm = type
+            $0.memberID = member
+        }.encoded
     }
 
     static func permission(
         _ role: String, _ kind: Authpb_Permission.TypeEnum, _ key: String, to end: String = ""
     ) -> [UInt8] {
         var grant = Etcdserverpb_AuthRoleGrantPermissionRequest()
-        (grant.name, grant.perm.permType) = (role, kind)
-        (grant.perm.key, grant.perm.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        grant.name = role
+        grant.perm.permType = kind
+        grant.perm.key = Data(key.utf8)
+        grant.perm.rangeEnd = Data(end.utf8)
         return grant.encoded
     }
 
     /// Every request that consists of two texts: a user with a password or a role, or a role with a key.
     static func names(_ first: String, _ second: String) -> [UInt8] {
-        Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (first, second) }.encoded
+        Etcdserverpb_AuthenticateRequest.with {
+            $0.name = first
+            $0.password = second
+        }.encoded
     }
 }

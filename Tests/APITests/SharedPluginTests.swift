@@ -21,13 +21,28 @@ import Testing
         if let test { texts.append(("tests/a_test.lua", test)) }
         let digest = try wrong ?? PluginPackage(name: "shared", files: texts.map { ($0.0, Array($0.1.utf8)) }).digest
         var files = Moonraftpb_PluginFiles()
-        files.files = texts.map { path, text in .with { ($0.path, $0.data) = (path, Data(text.utf8)) } }
+        files.files = texts.map { path, text in
+            .with {
+                $0.path = path
+                $0.data = Data(text.utf8)
+            }
+        }
         var chunk = Moonraftpb_PluginPutPieceRequest()
-        (chunk.digest, chunk.count, chunk.data) = (digest, 1, Data(files.encoded))
+        chunk.digest = digest
+        chunk.count = 1
+        chunk.data = Data(files.encoded)
         var new = Moonraftpb_PluginPutSetRequest()
-        (new.set.bindings, new.anyBase) = ("[[plugin]]\nname = \"shared\"\n", true)
-        new.set.packages = [.with { ($0.name, $0.version, $0.digest) = ("shared", "1.0.0", digest) }]
-        (new.set.author, new.set.message) = ("somebody else", "why")
+        new.set.bindings = "[[plugin]]\nname = \"shared\"\n"
+        new.anyBase = true
+        new.set.packages = [
+            .with {
+                $0.name = "shared"
+                $0.version = "1.0.0"
+                $0.digest = digest
+            }
+        ]
+        new.set.author = "somebody else"
+        new.set.message = "why"
         #expect(served.call(.pluginPutPiece, chunk.encoded) == .ok && served.call(.pluginPutSet, new.encoded) == .ok)
         let stored = served.node.status.plugins.withLock { $0.sortedSets.last }
         #expect(stored?.author == "" && stored?.message == "why", "a client cannot name the author")

@@ -33,7 +33,8 @@ import Testing
 
     private func nested(_ txn: [UInt8], depth: Int) -> [UInt8] {
         (0..<depth).reduce(txn) { inner, _ in
-            var (operation, outer) = (ByteWriter(capacity: 64), ByteWriter(capacity: 64))
+            var operation = ByteWriter(capacity: 64)
+            var outer = ByteWriter(capacity: 64)
             operation.data(4, inner)
             outer.data(2, operation.bytes)
             return outer.bytes

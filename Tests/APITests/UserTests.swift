@@ -44,7 +44,8 @@ import Testing
             }
             return served.call(.userAdd, user.encoded)
         }
-        let (password, hash) = ("U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW")
+        let password = "U*U"
+        let hash = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
         for wrong in [password, String(hash.dropLast()), "$5" + hash.dropFirst(2)] {
             #expect(
                 add(hash: wrong) == RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
@@ -84,14 +85,17 @@ import Testing
         let permission = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
             $0.name = "guest"
             $0.perm.permType = .write
-            ($0.perm.key, $0.perm.rangeEnd) = (Data("o".utf8), Data("p".utf8))
+            $0.perm.key = Data("o".utf8)
+            $0.perm.rangeEnd = Data("p".utf8)
         }
         let root = try served.logIn("root")
         #expect(served.call(.roleGrantPermission, permission.encoded, metadata: root) == .ok)
         let guest = try served.logIn("guest")
         func delete(to end: String, withPairs: Bool) -> RPCStatus {
             let delete = Etcdserverpb_DeleteRangeRequest.with {
-                ($0.key, $0.rangeEnd, $0.prevKv) = (Data("open".utf8), Data(end.utf8), withPairs)
+                $0.key = Data("open".utf8)
+                $0.rangeEnd = Data(end.utf8)
+                $0.prevKv = withPairs
             }
             return served.call(.deleteRange, delete.encoded, metadata: guest)
         }
@@ -137,10 +141,16 @@ import Testing
             return String(decoding: pair.value, as: UTF8.self)
         }
         #expect(try rolesOfRoot() == "root")
-        let grant = Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("root", "guest") }
+        let grant = Etcdserverpb_AuthUserGrantRoleRequest.with {
+            $0.user = "root"
+            $0.role = "guest"
+        }
         #expect(served.call(.userGrantRole, grant.encoded, metadata: root) == .ok)
         #expect(try rolesOfRoot() == "guest root")
-        let revocation = Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = ("root", "guest") }
+        let revocation = Etcdserverpb_AuthUserRevokeRoleRequest.with {
+            $0.name = "root"
+            $0.role = "guest"
+        }
         #expect(served.call(.userRevokeRole, revocation.encoded, metadata: root) == .ok)
         #expect(try rolesOfRoot() == "root")
     }

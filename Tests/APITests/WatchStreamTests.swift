@@ -32,9 +32,21 @@ private typealias Response = Etcdserverpb_WatchResponse
             // An unknown id gets no response.
             stream.send(cancel(9))
             let cancelled = try response(stream, cancel(3))
-            #expect(cancelled == .with { ($0.header, $0.watchID, $0.canceled) = (still.header(1), 3, true) })
+            #expect(
+                cancelled
+                    == .with {
+                        $0.header = still.header(1)
+                        $0.watchID = 3
+                        $0.canceled = true
+                    })
             let created = try response(stream, Encoded.watch("k"))
-            #expect(created == .with { ($0.header, $0.watchID, $0.created) = (still.header(1), 4, true) })
+            #expect(
+                created
+                    == .with {
+                        $0.header = still.header(1)
+                        $0.watchID = 4
+                        $0.created = true
+                    })
             var statistics = try still.statistics()
             #expect(statistics.watchStreams == 1 && statistics.watchers == 4 && statistics.slowWatchers == 0)
             stream.cancel()
@@ -59,8 +71,11 @@ private typealias Response = Etcdserverpb_WatchResponse
             ]
             for (request, reason) in rejections {
                 var expected = Response()
-                (expected.header, expected.watchID, expected.cancelReason) = (still.header(1), -1, reason)
-                (expected.created, expected.canceled) = (true, true)
+                expected.header = still.header(1)
+                expected.watchID = -1
+                expected.cancelReason = reason
+                expected.created = true
+                expected.canceled = true
                 #expect(try response(stream, request) == expected)
             }
         }
@@ -92,9 +107,19 @@ private typealias Response = Etcdserverpb_WatchResponse
             for _ in 2...4 { #expect(served.write("k") == .ok) }
             #expect(served.call(.compact, Encoded.compaction(4)) == .ok)
             let stream = try served.open(.watch)
-            #expect(try response(stream, Encoded.watch("k") { ($0.watchID, $0.startRevision) = (7, 3) }).created)
+            #expect(
+                try response(
+                    stream,
+                    Encoded.watch("k") {
+                        $0.watchID = 7
+                        $0.startRevision = 3
+                    }
+                ).created)
             var ended = Response()
-            (ended.header, ended.watchID, ended.canceled, ended.compactRevision) = (served.header(0), 7, true, 4)
+            ended.header = served.header(0)
+            ended.watchID = 7
+            ended.canceled = true
+            ended.compactRevision = 4
             #expect(try stream.take(Response.self) == ended)
             #expect(try served.statistics().watchers == 0)
             #expect(try response(stream, Encoded.watch("k") { $0.watchID = 7 }).cancelReason.contains("duplicate"))
@@ -110,7 +135,10 @@ private typealias Response = Etcdserverpb_WatchResponse
         try withNode { served in
             let stream = try served.open(.watch)
             func reached(_ revision: Int64) -> Response {
-                .with { ($0.header, $0.watchID) = (served.header(revision), -1) }
+                .with {
+                    $0.header = served.header(revision)
+                    $0.watchID = -1
+                }
             }
             #expect(served.write("other") == .ok)
             #expect(try response(stream, progress) == reached(2))
@@ -129,10 +157,21 @@ private typealias Response = Etcdserverpb_WatchResponse
             let stream = try still.open(.watch)
             #expect(try response(stream, Encoded.watch("k")).created)
             #expect(
-                try response(stream, Encoded.watch("k") { ($0.progressNotify, $0.startRevision) = (true, 2) }).created)
+                try response(
+                    stream,
+                    Encoded.watch("k") {
+                        $0.progressNotify = true
+                        $0.startRevision = 2
+                    }
+                ).created)
             #expect(try response(stream, Encoded.watch("k") { $0.progressNotify = true }).created)
             for _ in 0..<3 {
-                #expect(try stream.take(Response.self) == .with { ($0.header, $0.watchID) = (still.header(1), 2) })
+                #expect(
+                    try stream.take(Response.self)
+                        == .with {
+                            $0.header = still.header(1)
+                            $0.watchID = 2
+                        })
             }
         }
     }
@@ -145,8 +184,16 @@ private typealias Response = Etcdserverpb_WatchResponse
             #expect(try response(stream, Encoded.watch("", to: "\0") { $0.prevKv = true }).created)
             #expect(served.delete("k") == .ok)
             var event = Mvccpb_Event()
-            (event.type, event.kv.key, event.kv.modRevision, event.prevKv) = (.delete, before.key, 3, before)
-            #expect(try stream.take(Response.self) == .with { ($0.header, $0.events) = (served.header(3), [event]) })
+            event.type = .delete
+            event.kv.key = before.key
+            event.kv.modRevision = 3
+            event.prevKv = before
+            #expect(
+                try stream.take(Response.self)
+                    == .with {
+                        $0.header = served.header(3)
+                        $0.events = [event]
+                    })
         }
     }
 
@@ -156,7 +203,12 @@ private typealias Response = Etcdserverpb_WatchResponse
             let keys = (10..<23).map { "k\($0)" }
             for key in keys { #expect(served.write(key, String(repeating: "x", count: 100_000)) == .ok) }
             let streams = try [true, false].map { asks in
-                try served.open(.watch, Encoded.watch("k", to: "l") { ($0.prevKv, $0.fragment) = (true, asks) })
+                try served.open(
+                    .watch,
+                    Encoded.watch("k", to: "l") {
+                        $0.prevKv = true
+                        $0.fragment = asks
+                    })
             }
             for stream in streams { #expect(try stream.take(Response.self).created) }
             #expect(served.delete("k", to: "l") == .ok)
@@ -189,7 +241,12 @@ private typealias Response = Etcdserverpb_WatchResponse
             #expect(revisions == expected)
             #expect(eventually { (try? served.statistics().slowWatchers) == 0 })
             try call.request(progress)
-            #expect(try call.take(Response.self) == .with { ($0.header, $0.watchID) = (served.header(last + 3), -1) })
+            #expect(
+                try call.take(Response.self)
+                    == .with {
+                        $0.header = served.header(last + 3)
+                        $0.watchID = -1
+                    })
             try call.cancel()
         }
     }
@@ -207,7 +264,8 @@ private typealias Response = Etcdserverpb_WatchResponse
         let order = RequestOrder()
         var done: [String] = []
         order.next { done.append("a") }
-        let (first, second) = (order.enter(), order.enter())
+        let first = order.enter()
+        let second = order.enter()
         order.next { done.append("d") }
         order.evaluated(second) { done.append("c") }
         #expect(done == ["a"] && order.count == 3)

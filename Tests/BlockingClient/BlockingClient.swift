@@ -27,9 +27,8 @@ package final class BlockingClient: Sendable {
         let bootstrap = ClientBootstrap(group: multiplexer.futureResult.eventLoop).channelInitializer {
             [failure] channel in
             channel.eventLoop.makeCompletedFuture {
-                var (connection, stream) = (
-                    NIOHTTP2Handler.ConnectionConfiguration(), NIOHTTP2Handler.StreamConfiguration()
-                )
+                var connection = NIOHTTP2Handler.ConnectionConfiguration()
+                var stream = NIOHTTP2Handler.StreamConfiguration()
                 connection.initialSettings = [
                     .init(parameter: .initialWindowSize, value: Self.windowBytes),
                     .init(parameter: .maxHeaderListSize, value: 64 << 10),

@@ -100,7 +100,10 @@ private final class Reader: ChannelInboundHandler {
     private let failure: FailureRecorder
     private var buffer = ByteBuffer()
 
-    init(_ inbox: Inbox, _ failure: FailureRecorder) { (self.inbox, self.failure) = (inbox, failure) }
+    init(_ inbox: Inbox, _ failure: FailureRecorder) {
+        self.inbox = inbox
+        self.failure = failure
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {

@@ -170,7 +170,10 @@ import Testing
     @Test func claimsThatAreAskedForMustBeThere() throws {
         let keys = try keys([entry(1)])
         var options = JWTOptions()
-        (options.issuer, options.audience, options.maximumAge, options.required) = ("me", "kv", 100, ["sub"])
+        options.issuer = "me"
+        options.audience = "kv"
+        options.maxAge = 100
+        options.required = ["sub"]
         let cases: [(String, String?)] = [
             (#""sub":1,"iss":"me","aud":"kv","iat":841"#, nil),
             (#""sub":1,"iss":"me","aud":"kv","iat":840"#, "the token is too old"),

@@ -52,7 +52,9 @@ import Testing
 
     @Test func publishedRSA() throws {
         let numbers = PublicNumbers.rsa(n: Self.decode(Self.n), e: Self.decode("AQAB"))
-        let (p, q, dp) = (Self.factors[0], Self.factors[1], Self.factors[2])
+        let p = Self.factors[0]
+        let q = Self.factors[1]
+        let dp = Self.factors[2]
         let secret = PrivateNumbers.rsa(
             d: Self.decode(Self.d), p: p, q: q, dp: dp, dq: Self.factors[3], qi: Self.factors[4])
         let key = try #require(PrivateKey(numbers, secret))

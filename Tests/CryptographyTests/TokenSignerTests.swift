@@ -124,7 +124,8 @@ import Testing
     }
 
     @Test func keysThatDoNotFit() throws {
-        let (one, two) = (try key(.es256), try key(.es256))
+        let one = try key(.es256)
+        let two = try key(.es256)
         let files = ["one": one.pem, "two": two.pem, "public": two.publicKey.pem, "text": "hello", "empty": ""]
         for (value, problem) in [
             ("priv-key=one,pub-key=public,sign-method=ES256", "pub-key and priv-key do not belong together"),

@@ -20,7 +20,8 @@ private final class Names: Sendable {
     /// Without a `change`, callers wait for every lookup.
     init(_ change: (inout HostResolver.Configuration) -> Void = { _ in }) {
         var configuration = HostResolver.Configuration()
-        (configuration.patience, configuration.timeout) = (.minutes(1), .minutes(1))
+        configuration.patience = .minutes(1)
+        configuration.timeout = .minutes(1)
         configuration.lookUp = { [responses, asked, silenceEnded] host in
             asked.withLockedValue { $0.append(host) }
             if case .silence = responses.withLockedValue({ $0[host] }) { silenceEnded.wait() }

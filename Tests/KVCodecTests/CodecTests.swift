@@ -187,8 +187,8 @@ private func fullTxn() -> [UInt8] {
         }
         return inner
     }
-    with(nest(maximumTxnNesting)) { #expect((try? TxnRequestView($0)) != nil) }
-    with(nest(maximumTxnNesting + 1)) { #expect((try? TxnRequestView($0)) == nil) }
+    with(nest(maxTxnNesting)) { #expect((try? TxnRequestView($0)) != nil) }
+    with(nest(maxTxnNesting + 1)) { #expect((try? TxnRequestView($0)) == nil) }
     with(nest(10_000)) { #expect((try? TxnRequestView($0)) == nil) }
 }
 

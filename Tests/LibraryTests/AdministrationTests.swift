@@ -8,7 +8,8 @@ import Testing
 
     @Test(arguments: servers) func membersAndMaintenance(server: Server) async throws {
         try await withCluster(server, size: 3, "--strict-reconfig-check=false") { cluster, client in
-            let (leader, revision) = (try await cluster.leader(), try await client.put("k", ""))
+            let leader = try await cluster.leader()
+            let revision = try await client.put("k", "")
             let next = try #require(try await client.members.list().first { $0.name != leader.name })
             try await client.maintenance.moveLeader(to: next.id)
             try await eventually { try await cluster.leader().name == next.name }

@@ -29,7 +29,26 @@ import Testing
             #expect(!retries(.write, after: error) && retries(.read, after: error), "\(error)")
             #expect(MoonraftError.Code.outcomeUnknown ~= error.publicError(isWrite: true))
         }
-        #expect(!retries(.read, after: CallError(.unavailable, "plugin p: etcdserver: no leader")))
+    }
+
+    private func sent(_ code: StatusCode, _ message: String, _ trailers: [String: String]) -> CallError {
+        CallError(code, message) { trailers[$0] }
+    }
+
+    @Test func theTrailersDecideWhateverTheMessageSays() {
+        #expect(retries(.write, after: sent(.unavailable, "reworded", ["moonraft-reason": "MEMBER_NOT_SERVING"])))
+        #expect(!retries(.write, after: sent(.unavailable, "moonraft: this member is repairing its database", [:])))
+        let policy = ["moonraft-reason": "POLICY", "moonraft-plugin": "p", "moonraft-no-effect": "true"]
+        let rejected = sent(.unavailable, "plugin p: etcdserver: no leader", policy)
+        #expect(!retries(.read, after: rejected))
+        let rejection = rejected.publicError(isWrite: true) as? PolicyRejection
+        #expect(rejection?.plugin == "p" && rejection?.message == "etcdserver: no leader")
+    }
+
+    @Test func aReasonOfALaterReleaseIsRepeatedOnlyIfItHadNoEffect() {
+        #expect(!retries(.write, after: sent(.unavailable, "etcd is busy", ["moonraft-reason": "NEW"])))
+        #expect(
+            retries(.write, after: sent(.unavailable, "", ["moonraft-reason": "NEW", "moonraft-no-effect": "true"])))
     }
 
     @Test func aRevisionThatArrivesInFragmentsCountsOnlyWhenItIsWhole() throws {

@@ -53,7 +53,10 @@ import Testing
 
     @Test func aRefusedConnectionIsReportedWithItsCause() async throws {
         let nobody = [try Endpoint("127.0.0.1:1")]
-        let impatient = try makeClient(nobody) { ($0.waitsForConnection, $0.requestTimeout) = (false, .seconds(3600)) }
+        let impatient = try makeClient(nobody) {
+            $0.waitsForConnection = false
+            $0.requestTimeout = .seconds(3600)
+        }
         let error = await expectFailure(.unavailable) { try await impatient.put("k", "") }
         #expect(error?.message == "no connection to 127.0.0.1:1: Connection refused")
         let patient = try makeClient(nobody) { $0.requestTimeout = .seconds(2) }
@@ -109,7 +112,10 @@ import Testing
             func client(_ change: (inout TLSOptions) -> Void) throws -> MoonraftClient {
                 var tls = files.options("app")
                 change(&tls)
-                return try makeClient(cluster.endpoints) { ($0.tls, $0.requestTimeout) = (tls, .seconds(3600)) }
+                return try makeClient(cluster.endpoints) {
+                    $0.tls = tls
+                    $0.requestTimeout = .seconds(3600)
+                }
             }
             func cause(_ change: (inout TLSOptions) -> Void) async -> String {
                 await expectFailure(.tls) { try await client(change).get("app/k") }?.message ?? ""

@@ -10,7 +10,8 @@ import Testing
 
     @Test(arguments: servers) func valuesComeBackAsTheyWerePut(server: Server) async throws {
         try await withCluster(server) { _, client in
-            let (key, value) = (Key(bytes: Data([0xFD, 0, 0xFF])), Value(bytes: Data([0xFF, 0x0A])))
+            let key = Key(bytes: Data([0xFD, 0, 0xFF]))
+            let value = Value(bytes: Data([0xFF, 0x0A]))
             let first = try await client.put(key, value)
             try await client.put(key, "")
             #expect(try await client.get(key, at: first)?.value == value)
@@ -117,7 +118,7 @@ import Testing
             }
             #expect(try await client.get("to", as: Int.self) == 20)
             await expectFailure(.conflict) {
-                try await client.atomically(maximumAttempts: 2) { transaction in
+                try await client.atomically(maxAttempts: 2) { transaction in
                     _ = try await transaction.get("to")
                     try await client.put("to", "0")
                     transaction.delete("from")

@@ -74,7 +74,9 @@ import Testing
     /// findings/command-outlives-its-lock.sh
     @Test(arguments: servers) func aHolderThatIsCutOffStopsBeforeTheNextBegins(server: Server) async throws {
         try await withCluster(server) { cluster, client in
-            let (link, steps, holds) = (try await Link(to: cluster.members[0]), Log<String>(), OneShot<Lock>())
+            let link = try await Link(to: cluster.members[0])
+            let steps = Log<String>()
+            let holds = OneShot<Lock>()
             async let first = expectFailure(.leaseLost) {
                 try await makeClient([link.endpoint]).withLock("job", ttl: .seconds(3)) { lock in
                     link.fail(.silent)
@@ -185,7 +187,8 @@ import Testing
                 var leaders = updates
                 func next() async throws -> Value? { try await leaders.next()??.value }
                 #expect(try await next() == nil)
-                let (waits, resigns) = (OneShot<Void>(), OneShot<Void>())
+                let waits = OneShot<Void>()
+                let resigns = OneShot<Void>()
                 async let first: Void = client.withLeadership(of: "e", as: "first") { leadership in
                     await waits.wait()
                     try await leadership.proclaim("still first")

@@ -37,7 +37,8 @@ import Testing
     /// While etcd catches up, it sends 1,000 revisions at a time, each time with its newest revision in the header.
     @Test(arguments: servers) func aWatchThatBreaksWhileItCatchesUpSkipsNothing(server: Server) async throws {
         try await withCluster(server) { cluster, client in
-            let (count, link) = (2500, try await Link(to: cluster.members[0]))
+            let count = 2500
+            let link = try await Link(to: cluster.members[0])
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<50 { group.addTask { for _ in 0..<count / 50 { try await client.put("k", "") } } }
             }
@@ -84,7 +85,8 @@ import Testing
     func aRestoreEndsAWatchAndRefillsACache(server: Server, writesAfterwards: Int) async throws {
         try await withCluster(server) { cluster, client in
             try await client.put("kept", "1")
-            let (restore, link) = (try await cluster.members[0].backUp(server), try await Link(to: cluster.members[0]))
+            let restore = try await cluster.members[0].backUp(server)
+            let link = try await Link(to: cluster.members[0])
             let watcher = try makeClient([link.endpoint])
             try await watcher.withCache(of: .all) { cache in
                 try await watcher.withWatch(.all) { watch in
@@ -138,7 +140,8 @@ import Testing
         try await TestCluster.run(
             options: .init(server: server, arguments: server == .etcd() ? [] : ["--max-concurrent-streams=20"])
         ) { cluster in
-            let (client, started) = (cluster.client, Log<Void>())
+            let client = cluster.client
+            let started = Log<Void>()
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<250 {
                     group.addTask {

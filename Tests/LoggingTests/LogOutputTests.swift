@@ -59,7 +59,7 @@ import Testing
             }
             #expect(lines.count == 1)
             let line = try #require(lines.first)
-            #expect(line.utf8.count < LogOutput.maximumRecordBytes)
+            #expect(line.utf8.count < LogOutput.maxRecordBytes)
             #expect(line.contains("record too long"))
             if format == .json {
                 #expect(try JSONSerialization.jsonObject(with: Data(line.utf8)) is [String: Any])

@@ -35,7 +35,8 @@ private struct IndexTrial {
     }
 
     func search(_ key: Bytes) -> (position: Int, found: Bool) {
-        var (low, high) = (0, model.count)
+        var low = 0
+        var high = model.count
         while low < high {
             let middle = (low + high) / 2
             if model[middle].key.isBefore(key) { low = middle + 1 } else { high = middle }
@@ -113,7 +114,7 @@ private struct IndexTrial {
         var removed: [Revision] = []
         var next: Bytes? = []
         while let key = next {
-            next = index.compactLeaf(at: key, revision: revision, maximumLeaves: 2, removed: &removed).next
+            next = index.compactLeaf(at: key, revision: revision, maxLeaves: 2, removed: &removed).next
         }
         must(removed == expected)
     }

@@ -171,7 +171,7 @@ enum KeyShape: String, CaseIterable {
                 after = everything.withUnsafeBytes { end in
                     index.walk(
                         nothing, end, after: after, revision: 2, isCurrent: step % 2 == 0,
-                        maximumEntries: step
+                        maxEntries: step
                     ) { place, _ in
                         seen.append(place.key)
                         return true

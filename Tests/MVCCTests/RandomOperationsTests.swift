@@ -44,7 +44,7 @@ private struct RandomRun {
         configuration.rangeChunkBytes = [1, 100, 1 << 20].randomElement(using: &random) ?? 1
         configuration.obsoleteRecords = Int.random(in: 1...50, using: &random)
         configuration.recordChunkBytes = 256
-        configuration.maximumRecordChunkBytes = 512
+        configuration.maxRecordChunkBytes = 512
         configuration.recentRecordBytes = [0, 4_000, 1 << 20].randomElement(using: &random) ?? 0
         store = MVCCStore(configuration: configuration)
         reader = records.reader()

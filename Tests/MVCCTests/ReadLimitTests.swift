@@ -23,7 +23,7 @@ import Testing
         let store = filled(chunkKeys: chunkKeys)
         let two = 2 * (recordBytes + 2)
         for (size, count) in [(1, 1), (two, 2), (two + 1, 3), (1000, 5)] {
-            let response = try store.range([0], [0], records.reader()) { $0.maximumBytes = size }
+            let response = try store.range([0], [0], records.reader()) { $0.maxBytes = size }
             #expect(response.pairs.count == count, "\(size)")
             #expect(response.result == RangeResult(count: 5, more: count < 5, revision: 6), "\(size)")
         }
@@ -53,8 +53,10 @@ import Testing
         // With the shorter range, the last key is the one that causes a clearing.
         for end in ["11030", "2"] {
             let response = try store.range(bytes("1"), bytes(end), records.reader()) {
-                ($0.sortTarget, $0.sortOrder) = (SortTarget.value, SortOrder.descend)
-                ($0.limit, $0.keysOnly) = (2, true)
+                $0.sortTarget = SortTarget.value
+                $0.sortOrder = SortOrder.descend
+                $0.limit = 2
+                $0.keysOnly = true
             }
             #expect(response.pairs.map(\.key) == [bytes("10000"), bytes("10001")] && response.result.more)
         }

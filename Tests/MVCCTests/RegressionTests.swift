@@ -146,7 +146,7 @@ import Testing
         // A crash may leave any prefix of the deletes on disk.
         for cut in 0...order.count {
             let copy = InMemoryRecords()
-            let run = PendingRecords(chunkBytes: 256, maximumChunkBytes: 256)
+            let run = PendingRecords(chunkBytes: 256, maxChunkBytes: 256)
             for record in records.records {
                 run.append(record.revision, isTombstone: record.isTombstone, length: record.bytes.count)
                     .copyMemory(from: record.bytes.baseAddress!, byteCount: record.bytes.count)
@@ -290,7 +290,7 @@ import Testing
     @Test func aDamagedRecordIsReportedByRestore() throws {
         put("a", "1")
         store.flush(records)
-        let run = PendingRecords(chunkBytes: 256, maximumChunkBytes: 256)
+        let run = PendingRecords(chunkBytes: 256, maxChunkBytes: 256)
         run.append(Revision(main: 3, sub: 0), isTombstone: false, length: 1)
             .storeBytes(of: 0xFF, as: UInt8.self)
         records.commit(run)

@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test func aLongKeyIsCut() {
-        let start = String(repeating: "x", count: UsageTree.maximumNameBytes)
+        let start = String(repeating: "x", count: UsageTree.maxNameBytes)
         #expect(lines([start + "/a": 1]) == ["- 1", " \(start) 1"])
     }
 }

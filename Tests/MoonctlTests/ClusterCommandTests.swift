@@ -143,7 +143,8 @@ import Testing
     }
 
     @Test func eachAlarmIsDisarmedForItsOwnMember() throws {
-        let (first, second) = ("alarms { memberID: 1 alarm: NOSPACE }", "alarms { memberID: 2 alarm: CORRUPT }")
+        let first = "alarms { memberID: 1 alarm: NOSPACE }"
+        let second = "alarms { memberID: 2 alarm: CORRUPT }"
         server.on("Alarm", "\(first) \(second)", "\(first)", "\(second)")
         try console.expect(
             "alarm disarm",

@@ -21,7 +21,8 @@ final class Console {
     /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks of
     /// other tests for a moment.
     private static let shell: Mutex<(process: Process, input: Pipe)?> = {
-        let (process, input) = (Process(), Pipe())
+        let process = Process()
+        let input = Pipe()
         process.executableURL = URL(filePath: "/bin/sh")
         process.environment = ProcessInfo.processInfo.environment.filter { name, _ in
             !["MOONCTL_", "ETCDCTL_", "XDG_", "NO_COLOR"].contains(where: name.hasPrefix)

@@ -97,7 +97,8 @@ import Testing
     }
 
     @Test func aFlagComesBeforeItsVariablesAndOursBeforeEtcdctls() throws {
-        let (variables, calls) = ("ETCDCTL_WRITE_OUT=fields MOONCTL_WRITE_OUT=json", ["Put key: 'k'"])
+        let variables = "ETCDCTL_WRITE_OUT=fields MOONCTL_WRITE_OUT=json"
+        let calls = ["Put key: 'k'"]
         try console.expect("put k ''", variables: variables, sends: calls, .printed("{}"))
         try console.expect(
             "put k '' -w simple", variables: variables + " MOONCTL_OUTPUT=yaml", sends: calls, .printed("OK"))

@@ -48,7 +48,8 @@ import Testing
     }
 
     private func offerSnapshot(compactionAt compaction: UInt8? = nil, isDamaged: Bool = false) throws {
-        let (disk, path) = (PosixDisk(), "\(console.directory)/\(UUID().uuidString)")
+        let disk = PosixDisk()
+        let path = "\(console.directory)/\(UUID().uuidString)"
         let file = try disk.open(path, .createNew)
         defer { try? disk.close(file) }
         var writer = BoltWriter(file, on: disk)

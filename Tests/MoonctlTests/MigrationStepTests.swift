@@ -112,7 +112,7 @@ import Testing
         let known: [Int64: moonctl.LeaseTime] = [1: .init(granted: 60, left: 5), 9: .init(granted: 60, left: 5)]
         func leases() async throws -> [Int64: [UInt8]] {
             let found = try await source.leases(known: known, deadline: .now - .seconds(1))
-            return Dictionary(uniqueKeysWithValues: found.map { ($0.key, $0.value.record($0.key)) })
+            return Dictionary(uniqueKeysWithValues: found.map { ($0.key, $0.value.record($0.key).encoded) })
         }
         server.on("LeaseLeases", "leases { ID: 1 }", "leases { ID: 1 } leases { ID: 2 }")
         server.on("LeaseTimeToLive", "ID: 2 grantedTTL: 30", "ID: 1 TTL: -1")

@@ -49,10 +49,16 @@ import Testing
     // MARK: Sets
 
     private func chunk(_ path: String, _ data: [UInt8], of count: UInt32 = 1) throws -> ScriptedServer.Response {
-        let file = Moonraftpb_PluginFile.with { ($0.path, $0.data) = (path, Data(data)) }
+        let file = Moonraftpb_PluginFile.with {
+            $0.path = path
+            $0.data = Data(data)
+        }
         let files: Data = try Moonraftpb_PluginFiles.with { $0.files = [file] }.serializedBytes()
         return .init(encoded: [
-            try Moonraftpb_PluginGetPieceResponse.with { ($0.count, $0.data) = (count, files) }.serializedBytes()
+            try Moonraftpb_PluginGetPieceResponse.with {
+                $0.count = count
+                $0.data = files
+            }.serializedBytes()
         ])
     }
 
@@ -122,7 +128,8 @@ import Testing
 
     @Test func aMemberReportsItsPluginsAndTheirCounts() throws {
         server.serve("/plugins", plugins)
-        let (at, calls) = (server.endpoint, ["GET /plugins"])
+        let at = server.endpoint
+        let calls = ["GET /plugins"]
         try console.expect("plugin bound", sends: calls, .printed("\(at), i, n, v, m, d"))
         try console.expect("plugin status", sends: calls, .printed("\(at), i, m, a b, 3, 2, 1"))
         try console.expect(

@@ -23,7 +23,10 @@ final class ScriptedServer {
             _ texts: [String] = [], encoded: [[UInt8]] = [], then status: RPCStatus? = .ok,
             trailers: [(String, String)] = []
         ) {
-            (self.texts, self.encoded, self.status, self.trailers) = (texts, encoded, status, trailers)
+            self.texts = texts
+            self.encoded = encoded
+            self.status = status
+            self.trailers = trailers
         }
 
         static func rejection(_ text: String, _ code: RPCCode = .failedPrecondition) -> Response {
@@ -88,7 +91,10 @@ final class ScriptedServer {
         private let method: ScriptedMethod
         private let script: Script
 
-        init(_ method: ScriptedMethod, _ script: Script) { (self.method, self.script) = (method, script) }
+        init(_ method: ScriptedMethod, _ script: Script) {
+            self.method = method
+            self.script = script
+        }
 
         func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
             let bytes = [UInt8](message)

@@ -22,7 +22,8 @@ private final class Witness: ResponseWaiter {
     init(_ node: Node) { self.node = node }
 
     func replicaResponded(_ response: ReplicaResponse) {
-        let (active, auth) = (node.status.authRevision.load(ordering: .acquiring), node.auth)
+        let active = node.status.authRevision.load(ordering: .acquiring)
+        let auth = node.auth
         seen.withLock { $0 = (auth, active, node.tokens.user(of: Array("token".utf8))) }
         waiter.replicaResponded(response)
     }
@@ -148,7 +149,7 @@ private final class Witness: ResponseWaiter {
                 now: LeaseTime(milliseconds: 0))
         }
         machine.store.endBatch()
-        machine.confState = metadata.confState.encoded()
+        machine.confState = metadata.confState.encoded
         let pending = try #require(machine.freeze())
         try backend.update { transaction throws(BackendError) in try transaction.write(pending) }
         try backend.copy(toFile: file, compacting: true)
@@ -185,11 +186,11 @@ private final class Witness: ResponseWaiter {
 
     @Test func aFullTableForgetsWhatWouldEndFirst() {
         let tokens = SessionTokens(lifetimeNanoseconds: 1_000_000)
-        for number in 0...ExpiringTokens<AuthName>.maximumCount {
+        for number in 0...ExpiringTokens<AuthName>.maxCount {
             tokens.add("\(number)", user: "u", now: UInt64(number))
         }
-        #expect(tokens.count <= ExpiringTokens<AuthName>.maximumCount)
+        #expect(tokens.count <= ExpiringTokens<AuthName>.maxCount)
         #expect(tokens.user(of: Array("0".utf8), now: 70_000) == nil)
-        #expect(tokens.user(of: Array("\(ExpiringTokens<AuthName>.maximumCount)".utf8), now: 70_000) == "u")
+        #expect(tokens.user(of: Array("\(ExpiringTokens<AuthName>.maxCount)".utf8), now: 70_000) == "u")
     }
 }

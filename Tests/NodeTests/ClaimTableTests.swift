@@ -30,6 +30,6 @@ import Testing
 
     @Test mutating func aClaimExpiresWhateverItsEntrySays() {
         note(2, at: 10, milliseconds: .max)
-        #expect(table.blockedUntil(key, by: 1, seniority: 11, now: ClaimTable.maximumMilliseconds * millisecond) == nil)
+        #expect(table.blockedUntil(key, by: 1, seniority: 11, now: ClaimTable.maxMilliseconds * millisecond) == nil)
     }
 }

@@ -19,19 +19,22 @@ import Testing
     }
 
     @Test func theReplicaHasTheDefaultsOfTheSettings() {
-        let (replica, raft, cluster) = (options.replica, settings.raft, settings.cluster)
+        let replica = options.replica
+        let raft = settings.raft
+        let cluster = settings.cluster
         #expect(.milliseconds(replica.tickMilliseconds) == raft.heartbeatInterval)
         #expect(.milliseconds(options.electionTimeoutMilliseconds) == raft.electionTimeout)
         #expect(options.preVote == raft.preVote)
         #expect(replica.snapshotCount == UInt64(raft.snapshotCount))
         #expect(replica.catchUpEntries == UInt64(raft.snapshotCatchUpEntries))
         #expect(replica.strictReconfiguration == cluster.strictReconfigurationCheck)
-        #expect(replica.maximumLearners == cluster.maximumLearners)
+        #expect(replica.maxLearners == cluster.maxLearners)
         #expect(.milliseconds(replica.bootstrapWaitMilliseconds) == cluster.bootstrapWait)
     }
 
     @Test func compactionAndLeasesHaveTheDefaultsOfTheSettings() {
-        let (replica, compaction) = (options.replica, settings.compaction)
+        let replica = options.replica
+        let compaction = settings.compaction
         #expect(replica.compactionBatch == compaction.batchLimit)
         #expect(.milliseconds(replica.compactionPauseMilliseconds) == compaction.sleepInterval)
         #expect(replica.quotaCompaction.percent == compaction.quotaPercent)

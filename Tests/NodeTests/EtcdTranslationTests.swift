@@ -151,7 +151,8 @@ import Testing
         let directory = try TemporaryDirectory()
         let names = ["0000000000000000-0000000000000001.wal", "0000000000000001-0000000000000004.wal"]
         var checksum: UInt32 = 0
-        let (first, second) = (segment([1, 2, 3], &checksum), segment([4, 5], &checksum))
+        let first = segment([1, 2, 3], &checksum)
+        let second = segment([4, 5], &checksum)
         try directory.write(names[0], first)
         try directory.write(names[1], second)
         try directory.write("0000000000000002-0000000000000005.tmp", [1, 2, 3, 4, 5, 6, 7, 8, 9])

@@ -38,7 +38,9 @@ import Testing
     }
 
     @Test func onlyTheRemovedSubscriberGetsNothingMore() {
-        let (bus, leaving, staying) = (EventBus(), subscriber(), subscriber())
+        let bus = EventBus()
+        let leaving = subscriber()
+        let staying = subscriber()
         bus.add(leaving)
         bus.add(staying)
         bus.publish([])

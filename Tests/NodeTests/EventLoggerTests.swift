@@ -14,16 +14,16 @@ import Testing
 
     /// A disk that is slow once a second for an hour: ten lines, then one a minute.
     @Test func anHourOfTroubleFillsNoScreenAMinute() {
-        var budget = LogRateLimit()
+        var budget = LogEventBudget()
         var reported = 0
-        var summaries: [LogRateLimit.Summary] = []
+        var summaries: [LogEventBudget.Summary] = []
         for number in 0..<3600 {
             let now = UInt64(number) * Self.second
             summaries += budget.endPeriods(now: now)
             if case .report = budget.decide(slow(number), now: now) { reported += 1 }
         }
         summaries += budget.endPeriods(now: 3700 * Self.second)
-        #expect(reported == LogRateLimit.linesPerPeriod)
+        #expect(reported == LogEventBudget.linesPerPeriod)
         #expect((55...61).contains(summaries.count))
         // Every log event is either written or counted.
         #expect(reported + summaries.reduce(0) { $0 + 1 + $1.others } == 3600)
@@ -38,7 +38,7 @@ import Testing
 
     /// Rare events are always written, however many there have been.
     @Test func whatHappensOnceAnHourIsAlwaysReported() {
-        var budget = LogRateLimit()
+        var budget = LogEventBudget()
         for hour in 0..<100 {
             guard case .report = budget.decide(slow(hour), now: UInt64(hour) * 3600 * Self.second) else {
                 Issue.record("left out in hour \(hour)")
@@ -50,7 +50,7 @@ import Testing
     /// A peer that connects and disconnects repeatedly: the last line has its present state, and another peer is
     /// not affected.
     @Test func theNewestOfWhatWasLeftOutIsReported() {
-        var budget = LogRateLimit()
+        var budget = LogEventBudget()
         let peer = MemberName(id: 2, name: "n2")
         for _ in 0..<20 {
             _ = budget.decide(.peerLost(peer, reason: "reset"), now: 0)
@@ -60,7 +60,7 @@ import Testing
             Issue.record("one peer used up the lines of another")
             return
         }
-        let summaries = budget.endPeriods(now: LogRateLimit.period)
+        let summaries = budget.endPeriods(now: LogEventBudget.period)
         #expect(summaries.map(\.event) == [.peerBack(peer, after: 1)])
         #expect(summaries.map(\.others) == [29])
     }

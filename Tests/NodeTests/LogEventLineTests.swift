@@ -175,11 +175,21 @@ import Testing
 
     @Test func aSlowRequestShowsWhatIsKnownAboutIt() {
         var request = SlowRequest()
-        (request.method, request.client, request.status, request.took) = ("M", "x", "OK", 9)
+        request.method = "M"
+        request.client = "x"
+        request.status = "OK"
+        request.took = 9
         expect(.slowRequest(request), "warning: slow request: method=M remote=x status=OK took=9ns")
-        (request.key, request.rangeEnd, request.operations, request.keys) = ([0x61], [0x62], 1, 0)
-        (request.requestBytes, request.responseBytes) = (1, 2)
-        (request.steps.queue, request.steps.log, request.steps.confirm, request.steps.read) = (3, 4, 5, 6)
+        request.key = [0x61]
+        request.rangeEnd = [0x62]
+        request.operations = 1
+        request.keys = 0
+        request.requestBytes = 1
+        request.responseBytes = 2
+        request.steps.queue = 3
+        request.steps.log = 4
+        request.steps.confirm = 5
+        request.steps.read = 6
         request.steps.lackedLeader = true
         expect(
             .slowRequest(request),
@@ -230,7 +240,7 @@ import Testing
     }
 
     @Test func tenLinesAMinuteAreFollowedByTheNewestWithItsAge() {
-        var limit = LogRateLimit()
+        var limit = LogEventBudget()
         var decisions: [String] = []
         for number in 1...13 as ClosedRange<UInt64> {
             decisions.append("\(limit.decide(.stoodStill(number), now: number * second))")
@@ -252,7 +262,7 @@ import Testing
     }
 
     @Test func beyondAThousandTopicsNewOnesShareALimitUntilOldOnesEnd() {
-        var limit = LogRateLimit()
+        var limit = LogEventBudget()
         func reported(_ ids: ClosedRange<UInt64>, at now: UInt64) -> Int {
             ids.count { id in
                 if case .report = limit.decide(.peerBack(MemberName(id: id, name: ""), after: 1), now: now) {

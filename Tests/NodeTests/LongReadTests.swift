@@ -44,7 +44,8 @@ import Testing
 
     @Test func workThatHangsIsAbandonedAndOnlySoManyThreadsAre() throws {
         let workers = DirectoryWorkers(timeoutNanoseconds: 20_000_000)
-        let (directory, continued) = (DispatchSemaphore(value: 0), Noted<Bool>())
+        let directory = DispatchSemaphore(value: 0)
+        let continued = Noted<Bool>()
         for _ in 0..<DirectoryWorkers.maxThreads {
             #expect(throws: DirectoryWorkers.Timeout.self) {
                 try workers.run { job in

@@ -115,7 +115,8 @@ import Testing
     }
 
     @Test func alarmsArePublishedWhenTheyChangeAndAfterARestart() throws {
-        let (full, corrupt) = (Alarm(member: 5, type: .noSpace), Alarm(member: 6, type: .corrupt))
+        let full = Alarm(member: 5, type: .noSpace)
+        let corrupt = Alarm(member: 6, type: .corrupt)
         func expect(_ alarms: [Alarm], _ node: Node) {
             let active = node.status.activeAlarms.withLock { $0 }
             #expect(active == alarms)

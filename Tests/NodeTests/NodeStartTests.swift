@@ -122,7 +122,7 @@ import Testing
             try reader.renew()
             var meta = try #require(try reader.storedMeta())
             reader.reset()
-            meta.confState = ConfState(voters: [0xA]).encoded()
+            meta.confState = ConfState(voters: [0xA]).encoded
             let changes = meta.changes + [StoredState.noMember(id), StoredState.removedMember(id, isRemoved: true)]
             try backend.update { transaction throws(BackendError) in
                 for change in changes { try transaction.write(change) }

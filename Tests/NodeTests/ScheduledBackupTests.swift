@@ -47,7 +47,8 @@ import Testing
             ]
             for file in going + staying { try directory.write("backups/" + file) }
 
-            let (shared, reported) = (SharedBackups(), Noted<[String]>())
+            let shared = SharedBackups()
+            let reported = Noted<[String]>()
             shared.send { reported.add($0) }
             let thread = self.thread(node, into: "backups", shared: shared)
             thread.start()
@@ -124,9 +125,11 @@ import Testing
     }
 
     @Test func clocksMayDifferByAMinute() {
-        let (near, far) = (backup(at: 5060), backup(at: 5061))
+        let near = backup(at: 5060)
+        let far = backup(at: 5061)
         #expect(plan([backup(at: 10), near, far]).newest(at: 5000) == near)
-        let (old, made) = (backup(at: 10), backup(at: 5000))
+        let old = backup(at: 10)
+        let made = backup(at: 5000)
         #expect(plan([old, made, near, far], keep: 1).surplus(after: made) == [far, old, near])
     }
 
@@ -145,9 +148,11 @@ import Testing
     // MARK: News
 
     @Test func othersAreNotifiedOnlyWhenTheNewestBackupChanges() {
-        let (shared, reported) = (SharedBackups(), Noted<[String]>())
+        let shared = SharedBackups()
+        let reported = Noted<[String]>()
         shared.send { reported.add($0) }
-        let (first, second) = (BackupAnnouncement(time: 10, history: 0xAB), BackupAnnouncement(time: 20, history: 0xAB))
+        let first = BackupAnnouncement(time: 10, history: 0xAB)
+        let second = BackupAnnouncement(time: 20, history: 0xAB)
         for news in [nil, first, first, second, nil, nil] { shared.report(news) }
         #expect(reported.all == [["10 ab"], ["20 ab"], []])
     }

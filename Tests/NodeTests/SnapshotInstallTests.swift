@@ -44,7 +44,7 @@ import Testing
     private func fill(
         _ backend: Backend, _ machine: StateMachine, _ prefix: String, count: Int
     ) throws {
-        machine.confState = ConfState(voters: [1]).encoded()
+        machine.confState = ConfState(voters: [1]).encoded
         machine.store.beginBatch()
         let first = machine.appliedIndex + 1
         for number in 0..<count {

@@ -156,7 +156,8 @@ private func put(_ key: String) -> [UInt8] {
 
 /// The loop must wake up to send the responses, so it also applies the entries.
 @Test func theOnlyEventLoopRunsTheTurnAfterASync() throws {
-    let (sink, loop) = (CountingSink(), TestLoop())
+    let sink = CountingSink()
+    let loop = TestLoop()
     let rarely: (inout NodeOptions) -> Void = {
         $0.replica.tickMilliseconds = 60_000
         $0.replica.backendIntervalMilliseconds = 60_000

@@ -13,7 +13,8 @@ import Testing
     private func code(_ purpose: PeerPurpose = .messages, target: NodeID = 2, _ change: (inout PeerIdentity) -> Void)
         -> RejectionCode?
     {
-        var (sender, own) = (identity(1), identity(2))
+        var sender = identity(1)
+        var own = identity(2)
         own.peerInfo.membershipIndex = 5
         change(&sender)
         let directory = PeerDirectory([identity(1).asMember], removed: [7])
@@ -33,20 +34,37 @@ import Testing
         #expect(
             code { $0.clusterID = 9 } == .clusterMismatch && code(.snapshot) { $0.clusterID = 9 } == .clusterMismatch)
         #expect(code(target: 3) { _ in } == .targetMismatch)
-        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (4, 5) } == .unknownMember)
-        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (4, 6) } == nil)
-        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (7, 6) } == .removed)
+        #expect(
+            code {
+                $0.memberID = 4
+                $0.peerInfo.membershipIndex = 5
+            } == .unknownMember)
+        #expect(
+            code {
+                $0.memberID = 4
+                $0.peerInfo.membershipIndex = 6
+            } == nil)
+        #expect(
+            code {
+                $0.memberID = 7
+                $0.peerInfo.membershipIndex = 6
+            } == .removed)
     }
 
     @Test func aLookupNeedsNoIdsButAFittingReleaseAndToken() {
-        #expect(code(.lookup, target: 0) { ($0.clusterID, $0.memberID) = (0, 0) } == nil)
+        #expect(
+            code(.lookup, target: 0) {
+                $0.clusterID = 0
+                $0.memberID = 0
+            } == nil)
         #expect(code(.lookup) { $0.productVersion = "0.0.9" } == .productVersion)
         #expect(code(.lookup) { $0.clusterToken = "x" } == nil)
     }
 
     @Test func theDiallerChecksTheWelcomeAsWell() {
         func code(ownToken: String = "token", _ change: (inout PeerIdentity) -> Void) -> RejectionCode? {
-            var (sender, own) = (identity(2), identity(1))
+            var sender = identity(2)
+            var own = identity(1)
             own.clusterToken = ownToken
             change(&sender)
             do throws(Rejection) {
@@ -66,7 +84,8 @@ import Testing
         #expect(printable("\u{1F} ~\u{7F}\u{9F}\u{A0}é\n") == "? ~??\u{A0}é?")
         #expect(printable(String(repeating: "x", count: 201)).count == 200)
         var stranger = identity(0x1F)
-        (stranger.name, stranger.peerURLs) = ("a\nb", ["1", "2\r", "3", "4", "5"])
+        stranger.name = "a\nb"
+        stranger.peerURLs = ["1", "2\r", "3", "4", "5"]
         #expect(stranger.description == "member 1f (a?b) at 1,2?,3,4")
         #expect(stranger.asMember.name == "a?b" && stranger.asMember.peerURLs == ["1", "2?", "3", "4", "5"])
         stranger.peerURLs = []

@@ -1,5 +1,6 @@
 import CMoonraftSupport
 import MoonraftRaftCore
+import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore
 import Testing
@@ -66,7 +67,8 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         sender.peerInfo.isWaiting = true
         sender.peerInfo.membershipIndex = 8
         let incarnations: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
-        for entry in incarnations { #expect(try entry.withUnsafeBytes { try sender.peerInfo.incarnations.take($0) }) }
+        sender.peerInfo.incarnations = try #require(
+            IncarnationTable(incarnations.map { try .init(serializedBytes: $0) }))
         var hello = Hello(
             purpose: .lookup, sender: sender, targetID: .max, members: [member, member])
         let bytes = hello.encoded()

@@ -20,7 +20,8 @@ import Testing
     }
 
     @Test func aNewcomerIsLetInAndGetsAResponse() throws {
-        let (one, four) = (try peer(1, knows: 5), try peer(4, knows: 9))
+        let one = try peer(1, knows: 5)
+        let four = try peer(4, knows: 9)
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member, four.member], removed: [])
         #expect(eventually { one.inbox.now.reachable == [4] && four.inbox.now.reachable == [1] })
@@ -39,7 +40,9 @@ import Testing
     }
 
     @Test func theLogHasTheLastWord() throws {
-        let (one, four, five) = (try peer(1, knows: 5), try peer(4, knows: 9), try peer(5, knows: 9))
+        let one = try peer(1, knows: 5)
+        let four = try peer(4, knows: 9)
+        let five = try peer(5, knows: 9)
         defer { one.close(); four.close(); five.close() }
         for peer in [four, five] { peer.transport.setMembers([one.member], removed: []) }
         #expect(eventually { one.inbox.now.reachable.sorted() == [4, 5] })
@@ -54,7 +57,8 @@ import Testing
     }
 
     @Test func aPeerThatKnowsNoLaterMembershipIsUnknown() throws {
-        let (one, four) = (try peer(1, knows: 5), try peer(4, knows: 5))
+        let one = try peer(1, knows: 5)
+        let four = try peer(4, knows: 5)
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member], removed: [])
         #expect(eventually { four.inbox.hasNote("is not a member of the cluster") })
@@ -64,7 +68,9 @@ import Testing
     @Test func thereIsALimit() throws {
         var configuration = quickConfiguration()
         configuration.maxNewcomers = 1
-        let (one, four, five) = (try peer(1, knows: 5, configuration), try peer(4, knows: 9), try peer(5, knows: 9))
+        let one = try peer(1, knows: 5, configuration)
+        let four = try peer(4, knows: 9)
+        let five = try peer(5, knows: 9)
         defer { one.close(); five.close() }
         four.transport.setMembers([one.member], removed: [])
         #expect(eventually { one.inbox.now.reachable == [4] })

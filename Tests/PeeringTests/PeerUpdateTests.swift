@@ -53,9 +53,14 @@ private final class PatientPeer {
 
     init(_ own: PeerIdentity, _ adjust: (inout PeerConfiguration) -> Void = { _ in }) throws {
         var limits = PeerConfiguration()
-        (limits.handshakeTimeout, limits.connectTimeout, limits.pingTimeout) = (.hours(1), .hours(1), .hours(1))
-        (limits.idleTimeout, limits.snapshotIdleTimeout, limits.firstContactGrace) = (.hours(1), .hours(1), .hours(1))
-        (limits.retryMinimum, limits.retryMaximum) = (.milliseconds(5), .milliseconds(20))
+        limits.handshakeTimeout = .hours(1)
+        limits.connectTimeout = .hours(1)
+        limits.pingTimeout = .hours(1)
+        limits.idleTimeout = .hours(1)
+        limits.snapshotIdleTimeout = .hours(1)
+        limits.firstContactGrace = .hours(1)
+        limits.retryMinimum = .milliseconds(5)
+        limits.retryMaximum = .milliseconds(20)
         adjust(&limits)
         directory = try TemporaryDirectory()
         transport = try PeerTransport(
@@ -128,8 +133,8 @@ private final class PatientPeer {
             one.transport.setBackups(["b"])
             expected.backups = ["b"]
             try reported()
-            one.transport.setPlugins(["p"], digest: "d")
-            (expected.plugins, expected.pluginDigest) = (["p"], "d")
+            one.transport.setPlugins(["p"])
+            expected.plugins = ["p"]
             try reported()
             expected.peerInfo.membershipIndex = 9
             one.transport.sendHello(as: expected.peerInfo)
@@ -153,7 +158,8 @@ private final class PatientPeer {
             }
             #expect(outcomes.withLockedValue { $0 } == [true, false, false])
 
-            let (sent, got) = (try #require(one.transport.counters.first), try #require(two.transport.counters.first))
+            let sent = try #require(one.transport.counters.first)
+            let got = try #require(two.transport.counters.first)
             #expect([sent[.snapshotsSending], sent[.snapshotsSent], sent[.snapshotSendFailures]] == [0, 1, 2])
             #expect([got[.snapshotsReceiving], got[.snapshotsReceived], got[.snapshotReceiveFailures]] == [0, 1, 2])
             #expect([sent.snapshotSend, got.snapshotReceive].map { $0.snapshot.counts.reduce(0, +) } == [1, 1])

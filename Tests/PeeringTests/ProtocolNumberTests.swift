@@ -1,5 +1,6 @@
 // The numbers of docs/internals/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
 // still understands those of other releases.
+import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -79,7 +80,7 @@ import Testing
             """
         #expect((1...19).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
         let rejections = """
-            malformed protocolVersion productVersion clusterMismatch tokenMismatch targetMismatch pluginMismatch \
+            malformed protocolVersion productVersion clusterMismatch targetMismatch \
             unknownMember removed busy otherDirectory otherHistory waiting runsTwice otherCertificate
             """
         let codes = (1...15).compactMap { RejectionCode(rawValue: $0) }
@@ -92,36 +93,43 @@ import Testing
     @Test func everyFieldOfAHelloHasItsNumber() throws {
         var sender = PeerIdentity(
             clusterID: 2, memberID: 3, name: "e", peerURLs: ["f"], productVersion: "g", lowestVersion: "h",
-            clusterToken: "i", pluginDigest: "j", plugins: ["t"])
-        (sender.feeds, sender.rates, sender.backups, sender.run) = (["u"], ["v"], ["w"], 15)
-        (sender.peerInfo.incarnation, sender.peerInfo.isWaiting) = (14, true)
-        (sender.peerInfo.newestCommand, sender.peerInfo.membershipIndex) = (18, 19)
-        let entry: [UInt8] = [8, 1, 16, 5, 24, 30]
-        #expect(try entry.withUnsafeBytes { try sender.peerInfo.incarnations.take($0) })
+            clusterToken: "i", plugins: ["t"])
+        sender.feeds = ["u"]
+        sender.rates = ["v"]
+        sender.backups = ["w"]
+        sender.run = 15
+        sender.peerInfo.incarnation = 14
+        sender.peerInfo.isWaiting = true
+        sender.peerInfo.supportedFeatureLevel = .version06
+        sender.peerInfo.maxFeatureLevel = .version05
+        sender.peerInfo.membershipIndex = 19
+        let entry: [UInt8] = [8, 1, 16, 5]
+        sender.peerInfo.incarnations = try #require(IncarnationTable([Format_Incarnation(serializedBytes: entry)]))
         let hello = Hello(
             purpose: .snapshot, sender: sender, targetID: 4, rejection: Rejection(code: .busy, message: "m"))
 
         func tag(_ field: UInt8, _ type: UInt8) -> [UInt8] {
-            field < 16 ? [field << 3 | type] : [field << 3 | type, 1]
+            field < 16 ? [field << 3 | type] : [field << 3 | type | 0x80, field >> 4]
         }
         func number(_ field: UInt8, _ value: UInt8) -> [UInt8] { tag(field, 0) + [value] }
         // The text of field 1 would be "a".
         func text(_ field: UInt8) -> [UInt8] { tag(field, 2) + [1, 0x60 + field] }
         let fields: [[UInt8]] = [
             Array("MRPEER".utf8), [1, 0], number(1, 2), number(2, 2), number(3, 3), number(4, 4), text(5), text(6),
-            text(7), text(8), text(9), text(10), number(14, 14), number(15, 15), number(16, 1), tag(17, 2), [6], entry,
-            number(18, 18), number(19, 19), text(20), text(21), text(22), text(23), number(12, 10), text(13),
+            text(7), text(8), text(9), number(12, 10), text(13), number(14, 14), number(15, 15), number(16, 1),
+            tag(17, 2), [4], entry, number(18, 33), number(19, 19), text(20), text(21), text(22), text(23),
+            number(26, 1), number(37, 32),
         ]
         let bytes = fields.flatMap { $0 }
         #expect(hello.encoded() == bytes)
         #expect(try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: true) } == hello)
     }
 
+    @Test func release05IsToldThatItMayOpenAControlConnection() {
+        #expect(Hello(purpose: .messages, sender: identity(1), targetID: 2).encoded().suffix(3) == [24 << 3, 1, 1])
+    }
+
     @Test func resumingASnapshotKeepsItsNumbers() {
-        var hello = Hello(purpose: .snapshot, sender: identity(1), targetID: 2)
-        let plain = hello.encoded()
-        hello.resumesSnapshots = true
-        #expect(hello.encoded() == plain + [26 << 3, 1, 1])
         #expect([FrameKind.snapshotDigests, .snapshotKeep].map(\.rawValue) == [15, 16])
         #expect(SnapshotBlock.byteCount == 262_144)
     }
@@ -142,14 +150,17 @@ import Testing
     }
 
     @Test func anIncarnationTableTakesEachMemberOnceInOrderAndAtMost256() throws {
-        var incarnations = IncarnationTable()
-        func take(_ id: UInt64, incarnation: UInt8 = 1) throws -> Bool {
-            let entry: [UInt8] = [8, UInt8(id & 0x7F) | 0x80, UInt8(id >> 7), 16, incarnation]
-            return try entry.withUnsafeBytes { try incarnations.take($0) }
+        func table(_ ids: [UInt64], incarnation: UInt64 = 1) -> IncarnationTable? {
+            IncarnationTable(
+                ids.map { id in
+                    .with {
+                        $0.member = id
+                        $0.incarnation = incarnation
+                    }
+                })
         }
-        #expect(
-            try [take(0), take(9, incarnation: 0), take(9), take(9), take(3)] == [false, false, true, false, true])
-        #expect(incarnations.entries.map(\.id) == [3, 9])
-        #expect(try (10...300).count { try take($0) } == 254)
+        #expect(table([0]) == nil && table([9], incarnation: 0) == nil && table([9, 9]) == nil)
+        #expect(table([9, 3])?.entries.map(\.id) == [3, 9])
+        #expect(table(Array(1...256)) != nil && table(Array(1...257)) == nil)
     }
 }

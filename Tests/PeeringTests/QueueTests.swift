@@ -6,7 +6,8 @@ import Testing
 
 @Suite struct PeerQueueTests {
     @Test func messagesThatWaitWhenTheConnectionEndsCountAsFailed() {
-        let (queues, counters) = (PeerQueues(quickConfiguration()), PeerCounters(id: 2))
+        let queues = PeerQueues(quickConfiguration())
+        let counters = PeerCounters(id: 2)
         queues.add(counters)
         queues.open(2)
         _ = queues.push((1...3).map { heartbeat(1, 2, $0) })

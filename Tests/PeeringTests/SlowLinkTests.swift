@@ -60,7 +60,8 @@ private func largeAppend(bytes: Int = 200_000) -> PeerMessage {
         var configuration = quickConfiguration()
         configuration.pingTimeout = .minutes(1)
         if bytes < configuration.maxBacklogBytes { configuration.maxBacklogTime = .milliseconds(100) }
-        let (one, two) = (try TestPeer(1, configuration: configuration), try acceptor())
+        let one = try TestPeer(1, configuration: configuration)
+        let two = try acceptor()
         let relay = try Relay(to: two.port, firstConnectionBytes: bytes / 2)
         defer { one.close(); relay.close(); two.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [relay.url], clientURLs: [])], removed: [])
@@ -118,7 +119,8 @@ private func largeAppend(bytes: Int = 200_000) -> PeerMessage {
     }
 
     @Test func aPeerWithoutAnAddressIsDialledWhereItCameFrom() throws {
-        let (one, two) = (try TestPeer(1, configuration: configuration()), try TestPeer(2))
+        let one = try TestPeer(1, configuration: configuration())
+        let two = try TestPeer(2)
         defer { one.close(); two.close() }
         let named = Member(id: 2, name: "n2", peerURLs: ["http://n2.test:\(two.port)"], clientURLs: [])
         one.transport.setMembers([named], removed: [])
@@ -131,7 +133,8 @@ private func largeAppend(bytes: Int = 200_000) -> PeerMessage {
     @Test func aJoinerDoesNotWaitForASilentName() throws {
         let two = try TestPeer(2)
         defer { two.close() }
-        let (isDone, hasEnded) = (NIOLockedValueBox(false), NIOLockedValueBox(false))
+        let isDone = NIOLockedValueBox(false)
+        let hasEnded = NIOLockedValueBox(false)
         var configuration = quickConfiguration()
         configuration.names.lookUp = { _ in
             _ = eventually { isDone.withLockedValue { $0 } }
@@ -172,7 +175,10 @@ private final class Relay {
         private let target: any Channel
         private var left: Int
 
-        init(to target: any Channel, limit: Int) { (self.target, left) = (target, limit) }
+        init(to target: any Channel, limit: Int) {
+            self.target = target
+            left = limit
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let bytes = unwrapInboundIn(data)

@@ -157,7 +157,9 @@ import Testing
         let peers = try (1...3).map { try TestPeer($0) }
         defer { for peer in peers { peer.close() } }
         for peer in peers { peer.transport.setMembers(peers.map(\.member), removed: []) }
-        let (one, two, three) = (peers[0], peers[1], peers[2])
+        let one = peers[0]
+        let two = peers[1]
+        let three = peers[2]
         #expect(eventually { peers.allSatisfy { $0.inbox.now.reachable.count == 2 } })
         func report(_ peer: TestPeer, term: Term, _ body: Message.Body) {
             let message = PeerMessage.raft(Message(from: peer.id, to: 2, term: term, body: body))
@@ -308,14 +310,16 @@ import Testing
 
     @Test func aSenderThatSendsNoHeaderIsGivenUpLikeAHandshake() throws {
         var configuration = quickConfiguration()
-        (configuration.handshakeTimeout, configuration.snapshotIdleTimeout) = (.seconds(2), .hours(1))
+        configuration.handshakeTimeout = .seconds(2)
+        configuration.snapshotIdleTimeout = .hours(1)
         let (one, two) = try pair(configuration)
         defer { one.close(); two.close() }
         #expect(welcomed(two).readFrame()?.payload == [1] + Array("no header".utf8))
     }
 
     @Test func aSilentMemberThatIsRemovedHoldsNoPlaceOfATransfer() throws {
-        let (one, silent) = (try TestPeer(1), try SilentPeer(id: 2))
+        let one = try TestPeer(1)
+        let silent = try SilentPeer(id: 2)
         defer { one.close(); silent.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [silent.url], clientURLs: [])], removed: [])
         let outcome = NIOLockedValueBox<Bool?>(nil)

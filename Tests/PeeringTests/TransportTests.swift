@@ -245,7 +245,6 @@ import Testing
 
     @Test func membersWithOtherPluginsConnectAndAreNotified() throws {
         var own = identity(1)
-        own.pluginDigest = "a=1"
         own.plugins = ["a files=1"]
         let one = try TestPeer(1, identity: own)
         let two = try TestPeer(2)
@@ -254,7 +253,7 @@ import Testing
         #expect(eventually { one.inbox.now.reachable == [2] && two.inbox.now.reachable == [1] })
         #expect(eventually { two.inbox.now.plugins == [["a files=1"]] })
         // A change is sent on the same connection.
-        one.transport.setPlugins(["a files=2"], digest: "a=2")
+        one.transport.setPlugins(["a files=2"])
         #expect(eventually { two.inbox.now.plugins == [["a files=1"], ["a files=2"]] })
         #expect(one.inbox.now.reachable == [2] && one.inbox.now.unreachable == [2])
     }
@@ -312,9 +311,11 @@ import Testing
     }
 
     @Test func aProblemThatReturnsAfterAGoodConnectionIsLoggedAgain() throws {
-        let (stranger, two) = (try SilentPeer(id: 7), try SilentPeer(id: 2))
+        let stranger = try SilentPeer(id: 7)
+        let two = try SilentPeer(id: 2)
         var configuration = quickConfiguration()
-        (configuration.handshakeTimeout, configuration.pingTimeout) = (.hours(1), .milliseconds(100))
+        configuration.handshakeTimeout = .hours(1)
+        configuration.pingTimeout = .milliseconds(100)
         let one = try TestPeer(1, configuration: configuration)
         defer { one.close(); two.close(); stranger.close() }
         func dial(_ peer: SilentPeer, until isDone: (RecordingInbox.Seen) -> Bool) throws {
@@ -334,7 +335,8 @@ import Testing
 
     /// The replica decides about a peer's data. The transport logs the reason on both sides, once each.
     @Test func aPeerWithOtherDataLearnsWhy() throws {
-        let (one, two) = (try TestPeer(1), try TestPeer(2))
+        let one = try TestPeer(1)
+        let two = try TestPeer(2)
         defer { one.close(); two.close() }
         let rejection = HandshakeRejection(reason: .otherDirectory, message: "it has lost its data")
         one.inbox.verdict.withLockedValue { $0 = { _ in rejection } }
@@ -351,8 +353,10 @@ import Testing
     /// A copied data directory would give one member two votes. The process that connected first stays, and the
     /// message names both addresses.
     @Test func ofTwoProcessesWithOneIdentityOnlyOneIsLetIn() throws {
-        var (first, second) = (identity(2), identity(2))
-        (first.run, second.run) = (1, 2)
+        var first = identity(2)
+        var second = identity(2)
+        first.run = 1
+        second.run = 2
         let one = try TestPeer(1)
         let two = try TestPeer(2, identity: first)
         defer { one.close() }

@@ -26,10 +26,14 @@ import Testing
     /// Writes records that are one second apart, and returns the files.
     private func write(_ made: [Made], fileBytes: Int = 1 << 20, options: AuditJSONOptions? = nil) throws -> [String] {
         var sinkOptions = SinkOptions(path: "audit/audit.jsonl")
-        (sinkOptions.isChained, sinkOptions.maximumBytes) = (true, fileBytes)
+        sinkOptions.isChained = true
+        sinkOptions.maxBytes = fileBytes
         let sink = try FileSink(directory: fixture.root + "/sinks", options: sinkOptions)
         var form = options ?? AuditJSONOptions()
-        if options == nil { (form.level, form.idPrefix) = (.keys, "m1/") }
+        if options == nil {
+            form.level = .keys
+            form.idPrefix = "m1/"
+        }
         let writer = AuditRecordJSON(options: form)
         for (i, item) in made.enumerated() {
             let now = Self.start + Double(i)
@@ -37,7 +41,10 @@ import Testing
                 stage: item.stage, id: "run-0.\(i)", microseconds: Int64(now * 1e6), clusterID: 1, memberID: 2,
                 request: item.request, identity: PluginIdentity(user: item.user, peer: "10.0.0.9:5"))
             record.message = item.message
-            if !item.message.isEmpty { (record.isAllowed, record.code) = (false, 9) }
+            if !item.message.isEmpty {
+                record.isAllowed = false
+                record.code = 9
+            }
             try sink.write(writer.encode(record), now: now)
             try sink.flush(now: now)
         }
@@ -75,7 +82,7 @@ import Testing
     private func newest(_ sink: String, lines: Int, bytes: Int = .max, isLate: Bool = false) throws
         -> (numbers: [Int], result: AuditSearch.Newest)
     {
-        let found = try AuditSearch(AuditQuery()).newest(in: sink, maximumLines: lines, maximumBytes: bytes) { isLate }
+        let found = try AuditSearch(AuditQuery()).newest(in: sink, maxLines: lines, maxBytes: bytes) { isLate }
         let ids = try found.lines.map { try JSONValue.parse($0)["id"]?.string ?? "" }
         return (ids.map { Int($0.split(separator: ".").last ?? "") ?? -1 }, found)
     }
@@ -98,9 +105,10 @@ import Testing
     func aSearchForOldRecordsDoesNotReadAllNewerOnes(count: Int) throws {
         let made = (0..<3000).map { Made(request: put("/\($0)" + String(repeating: "k", count: 3000))) }
         let sink = try #require(try write(made, fileBytes: 64 << 20).last)
-        var (query, blocks) = (AuditQuery(), 0)
+        var query = AuditQuery()
+        var blocks = 0
         query.until = Timestamp.rfc3339(Self.start + Double(count))
-        let found = try AuditSearch(query).newest(in: sink, maximumLines: 1, maximumBytes: .max) {
+        let found = try AuditSearch(query).newest(in: sink, maxLines: 1, maxBytes: .max) {
             blocks += 1
             return false
         }
@@ -132,14 +140,24 @@ import Testing
         #expect(try find(files) { $0.id = "m1/run-0.7" } == [7])
         #expect(try find(files) { $0.id = "m2/run-0.7" } == [])
         #expect(try find(files) { $0.id = "0.7" } == [])
-        #expect(try find(files) { ($0.user, $0.prefix, $0.isRejected) = ("bob", Array("/b/".utf8), true) } == [4])
+        #expect(
+            try find(files) {
+                $0.user = "bob"
+                $0.prefix = Array("/b/".utf8)
+                $0.isRejected = true
+            } == [4])
         let times = [2.0, 5].map { Timestamp.rfc3339(Self.start + $0) }
-        #expect(try find(files) { ($0.since, $0.until) = (times[0], times[1]) } == [2, 3, 4])
+        #expect(
+            try find(files) {
+                $0.since = times[0]
+                $0.until = times[1]
+            } == [2, 3, 4])
     }
 
     @Test func aRecordIsFoundWhateverAPluginAddedToIt() {
         var query = AuditQuery()
-        (query.user, query.since) = ("bob", "2023")
+        query.user = "bob"
+        query.since = "2023"
         let line = #"{"time":"2023-11-14T22:13:20.000000Z","user":"bob","notes":{"time":"1","time":"\ud800"}}"#
         #expect(Array(line.utf8).withUnsafeBytes { AuditMatcher(query).fits($0) })
     }

@@ -115,11 +115,28 @@ import Testing
         #expect(try found { $0.id = "1" } == ["1", "m/1"])
         #expect(try found { $0.plugin = "q" } == ["11", "5", "m/1"])
         #expect(try found { $0.prefix = Array("/p/".utf8) } == ["5", "6"])
-        #expect(try found { ($0.user, $0.isRejected) = ("u", true) } == ["6"])
-        #expect(try found { ($0.user, $0.rpc) = ("u", "put") } == ["7"])
-        #expect(try found { ($0.id, $0.user) = ("5", "u") } == [])
-        let (since, until) = ("2026-01-31T10:00:02.123456Z", "2026-01-31T10:00:04.123456Z")
-        #expect(try found { ($0.since, $0.until) = (since, until) } == ["1", "11"])
+        #expect(
+            try found {
+                $0.user = "u"
+                $0.isRejected = true
+            } == ["6"])
+        #expect(
+            try found {
+                $0.user = "u"
+                $0.rpc = "put"
+            } == ["7"])
+        #expect(
+            try found {
+                $0.id = "5"
+                $0.user = "u"
+            } == [])
+        let since = "2026-01-31T10:00:02.123456Z"
+        let until = "2026-01-31T10:00:04.123456Z"
+        #expect(
+            try found {
+                $0.since = since
+                $0.until = until
+            } == ["1", "11"])
         // A file that was rotated in the second in which the query begins can still have wanted records.
         try FileManager.default.moveItem(
             atPath: fixture.root + "/x", toPath: fixture.root + "/x.20260131T100004.500000Z")

@@ -318,14 +318,18 @@ import Testing
             verify(set, good, now: 1_700_000_159) == "ann"
                 && verify(set, good, now: 1_700_000_160) == "the token has expired")
         var strict = JWTOptions()
-        (strict.issuer, strict.audience, strict.maximumAge, strict.leeway) = ("me", "kv", 100, 0)
+        strict.issuer = "me"
+        strict.audience = "kv"
+        strict.maxAge = 100
+        strict.leeway = 0
         #expect(
             verify(set, good, strict, now: 1_699_999_999) == "ann"
                 && verify(set, good, strict, now: 1_700_000_000) == "the token is too old")
-        strict.maximumAge = nil
+        strict.maxAge = nil
         strict.issuer = "you"
         #expect(verify(set, good, strict) == "the issuer is not accepted")
-        (strict.issuer, strict.audience) = (nil, "other")
+        strict.issuer = nil
+        strict.audience = "other"
         #expect(verify(set, good, strict) == "the audience is not accepted")
         #expect(verify(set, try token("{\"sub\":\"ann\"}")) == "the claim exp is missing")
         #expect(verify(set, try token("{\"sub\":\"ann\",\"exp\":null}")) == "the claim exp is missing")

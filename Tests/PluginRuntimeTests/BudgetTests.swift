@@ -93,7 +93,7 @@ import Testing
     @Test func storeIsBoundedAndExpires() {
         let store = PluginStore()
         for i in 0..<5000 { store.set(Array("k\(i)".utf8), .integer(Int64(i)), ttl: nil, now: 0) }
-        #expect(store.count == PluginStore.maximumEntries)
+        #expect(store.count == PluginStore.maxEntries)
         #expect(store.get(Array("k0".utf8), now: 0) == nil)
         #expect(store.get(Array("k904".utf8), now: 0) == .integer(904))
         // k904 was just used, so k905 is removed next.

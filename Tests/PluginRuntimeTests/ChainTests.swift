@@ -47,7 +47,8 @@ import Testing
                 end }
                 """)
         let set = try fixture.load("[[plugin]]\nname = \"p\"")
-        let (real, dry) = (HookChain(set), HookChain(set, isDryRun: true))
+        let real = HookChain(set)
+        let dry = HookChain(set, isDryRun: true)
         let reasons = [dry, dry, real, dry].map { chain in
             chain.beginRequest()
             _ = chain.validate(put("/a"), alice)
@@ -165,11 +166,20 @@ import Testing
         let loop = try fixture.loop(hook: "admit_validate", body: body)
         var request = PluginRequest(rpc: .txn)
         var compare = PluginOp(kind: .compare, key: Array("/c".utf8))
-        (compare.path, compare.target, compare.result, compare.number) = ("compare.0", .mod, .greater, 7)
+        compare.path = "compare.0"
+        compare.target = .mod
+        compare.result = .greater
+        compare.number = 7
         var first = PluginOp(kind: .put, key: Array("/p1".utf8), value: Array("v1".utf8))
-        (first.path, first.lease, first.previousKV) = ("success.0", 9, true)
+        first.path = "success.0"
+        first.lease = 9
+        first.previousKV = true
         var range = PluginOp(kind: .range, key: Array("/r".utf8), rangeEnd: Array("/z".utf8))
-        (range.path, range.limit, range.keysOnly, range.serializable, range.revision) = ("success.1", 5, true, true, 3)
+        range.path = "success.1"
+        range.limit = 5
+        range.keysOnly = true
+        range.serializable = true
+        range.revision = 3
         var delete = PluginOp(kind: .deleteRange, key: Array("/d".utf8), rangeEnd: [0])
         delete.path = "failure.0"
         var nested = PluginOp(kind: .put, key: Array("/n".utf8))

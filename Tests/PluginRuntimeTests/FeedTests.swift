@@ -14,7 +14,7 @@ import Testing
     @Test func batchesGrowWhileTheBudgetAllows() {
         var pace = FeedPacer()
         for _ in 0..<10 { #expect(pace.next(after: .taken(load: 0.1), of: pace.events, now: 0) == .goOn) }
-        #expect(pace.events == FeedPacer.mostEvents)
+        #expect(pace.events == FeedPacer.maxEvents)
         #expect(pace.next(after: .taken(load: 0.6), of: 1_000, now: 0) == .goOn && pace.events == 500)
         #expect(pace.next(after: .taken(load: 0.3), of: 500, now: 0) == .goOn && pace.events == 500)
     }
@@ -52,7 +52,7 @@ import Testing
             }
             now = max(now, pace.retryAt)
         }
-        #expect(skipped == FeedPacer.mostSkipped && pace.isStopped)
+        #expect(skipped == FeedPacer.maxSkipped && pace.isStopped)
         #expect(pace.next(after: .taken(load: 0), of: 1, now: now) == .goOn && !pace.isStopped)
     }
 
@@ -65,7 +65,7 @@ import Testing
             waits.append(pace.retryAt - now)
             now = pace.retryAt
         }
-        #expect(waits.first == FeedPacer.firstWait && waits.last == FeedPacer.longestWait && waits == waits.sorted())
+        #expect(waits.first == FeedPacer.firstWait && waits.last == FeedPacer.maxWait && waits == waits.sorted())
         #expect(pace.problem == "disk full")
     }
 

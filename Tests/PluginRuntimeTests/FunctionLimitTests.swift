@@ -57,7 +57,8 @@ import Testing
                 a:warn(table.concat(found, ' '))
                 """, head: PluginFixture.checks)
         var first = PluginOp(kind: .put, key: [1])
-        (first.ignoreValue, first.ignoreLease) = (true, true)
+        first.ignoreValue = true
+        first.ignoreLease = true
         var second = PluginOp(kind: .range, key: [1])
         second.limit = 9
         let compare = PluginOp(kind: .compare, key: [1])

@@ -96,9 +96,9 @@ import Testing
         var compactRevision: Int64 { store.compactRevision }
         func get(_ key: [UInt8]) -> PluginKeyValue? { store.get(key) }
         func range(
-            _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
+            _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maxBytes: Int, keysOnly: Bool
         ) -> (keys: [PluginKeyValue], more: Bool) {
-            store.range(key, rangeEnd, limit: limit, maximumBytes: maximumBytes, keysOnly: keysOnly)
+            store.range(key, rangeEnd, limit: limit, maxBytes: maxBytes, keysOnly: keysOnly)
         }
         func count(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int) -> Int { store.count(key, rangeEnd, limit: limit) }
         func total(_ key: [UInt8], _ rangeEnd: [UInt8]) -> LiveTotal { store.total(key, rangeEnd) }
@@ -251,7 +251,7 @@ import Testing
     @Test func aNewValueTakesTheRoomOfTheOldOne() throws {
         let state = try DurableState(nil)
         let key = Array("count".utf8)
-        let changes = Int64(DurableState.maximumBytes / 16)
+        let changes = Int64(DurableState.maxBytes / 16)
         for number in 1...changes {
             guard let sum = state.increment(key, by: 1), sum.isKept, sum.value == number else {
                 Issue.record("change \(number) was not kept")

@@ -71,7 +71,9 @@ import Testing
     }
 
     @Test func theMemoryOfABindingIsThatOfItsLivingVMs() {
-        let (shared, one, other) = (PluginSharedState(), HookCounters(), HookCounters())
+        let shared = PluginSharedState()
+        let one = HookCounters()
+        let other = HookCounters()
         shared.memory(100, of: one)
         shared.memory(1, of: one)
         shared.memory(20, of: other)
@@ -94,8 +96,13 @@ import Testing
         let (hooks, sinks) = try fixture.events("sink.open{ url = 'http://h' }", ["on_event": "function() end"])
         #expect(series(hooks.set) == ["sink_up out 1"])
         sinks.delivery.update { state in
-            (state.accepted, state.settled, state.deadLetters) = (100, 30, 4)
-            (state.requests, state.failures, state.waitingBytes, state.problem) = (9, 2, 555, "away")
+            state.accepted = 100
+            state.settled = 30
+            state.deadLetters = 4
+            state.requests = 9
+            state.failures = 2
+            state.waitingBytes = 555
+            state.problem = "away"
         }
         #expect(
             series(hooks.set) == [
@@ -152,7 +159,8 @@ import Testing
     }
 
     @Test func aSlowCallIsCountedAndLoggedOnceASecond() throws {
-        (fixture.environment.limits.slowNanoseconds, fixture.environment.limits.nanosecondsPerByte) = (0, 0)
+        fixture.environment.limits.slowNanoseconds = 0
+        fixture.environment.limits.nanosecondsPerByte = 0
         let loop = try fixture.loop(hook: "authz", body: "for i = 1, 50000 do end")
         _ = loop.authorize(put("/a"), alice)
         let microseconds = loop.lastStatistics(0).nanoseconds / 1000
@@ -176,7 +184,8 @@ import Testing
         let loop = try fixture.loop(hook: "authz", body: "return false, 'no'")
         let key = String(repeating: "k", count: 128)
         var named = PluginRequest(rpc: .leaseGrant)
-        (named.lease, named.name) = (255, "n")
+        named.lease = 255
+        named.name = "n"
         for request in [put(key), PluginRequest(rpc: .txn, ops: put(key + "k").ops + put("/b").ops), named] {
             _ = loop.authorize(request, PluginIdentity(user: "u"))
         }

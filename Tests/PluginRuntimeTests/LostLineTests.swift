@@ -77,7 +77,7 @@ import Testing
         #expect(written.map { $0["value_b64"] as? String == Base64.encode(zeros) } == [true, false, true])
         // Event loops write the same line, so that the readers of audit files can take it.
         let encoder = AuditEncoder(hooks.set)
-        for _ in 0..<2 { encoder.take(entry) }
+        for _ in 0..<2 { encoder.writeRecord(entry) }
         let isSame = encoder.finish()?.parts.first?.bytes == Array("\(line)\n\(line)\n".utf8)
         #expect(isSame)
     }

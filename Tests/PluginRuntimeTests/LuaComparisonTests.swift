@@ -49,7 +49,8 @@ import Testing
             (0..<random(count + 1)).map { _ in words[random(words.count)] }.joined()
         }
         for _ in 0..<3000 {
-            let (subject, pattern) = (text(letters, atMost: 8), text(items, atMost: 4))
+            let subject = text(letters, atMost: 8)
+            let pattern = text(items, atMost: 4)
             let replacement = text(["a", "%0", "%1", "%2", "%%", "%"], atMost: 2)
             let numbers = [random(17) - 8, random(17) - 8]
             let found = differences(Array(subject.utf8), pattern, replacement, numbers)

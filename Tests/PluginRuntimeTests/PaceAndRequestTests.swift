@@ -19,7 +19,7 @@ import Testing
     @Test func aRejectedFeedWaitsTwiceAsLongEachTimeUntilItIsTaken() {
         var pace = FeedPacer()
         for _ in 0..<9 { _ = pace.next(after: .taken(load: 0), of: 1, now: 0) }
-        #expect(pace.events == 1000 && FeedPacer.mostBytes == 524_288)
+        #expect(pace.events == 1000 && FeedPacer.maxBytes == 524_288)
         for _ in 0..<2 {
             let waits = (0..<10).map { _ in
                 _ = pace.next(after: .rejected("full"), of: 1, now: 7_000_000)

@@ -76,7 +76,7 @@ import Testing
     @Test func aManifestHasDefaultsAndAVersion() throws {
         let bare = try manifest("metrics.h.type = \"histogram\"")
         #expect(bare.priority == 1000 && !bare.isCritical && bare.summary == "" && bare.capabilities.isEmpty)
-        #expect(bare.metrics.first?.maximumSeries == 1000 && bare.metrics.first?.buckets.isEmpty == false)
+        #expect(bare.metrics.first?.maxSeries == 1000 && bare.metrics.first?.buckets.isEmpty == false)
         let cases = [(letters(64), "1", true), (letters(65), "1", false), ("", "1", false), ("1", "2", false)]
         for (version, api, isGood) in cases {
             let text = errorText { try manifest("", head: "version = \"\(version)\"\napi = \"\(api)\"") }

@@ -25,7 +25,8 @@ final class SinkCapture: Sendable {
         let delivery: SinkDelivery?
 
         init(_ capture: SinkCapture, _ memory: MemorySink, isRemote: Bool) {
-            (self.capture, self.memory) = (capture, memory)
+            self.capture = capture
+            self.memory = memory
             delivery = isRemote ? capture.delivery : nil
         }
 

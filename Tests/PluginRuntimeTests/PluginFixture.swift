@@ -19,7 +19,7 @@ final class PluginFixture {
         try FileManager.default.createDirectory(atPath: root + "/member", withIntermediateDirectories: true)
         environment = PluginEnvironment(configurationDirectory: root, sinkDirectory: root + "/sinks")
         // A debug build on a busy machine can exceed the usual time. Tests of the time budget set their own.
-        environment.limits.defaultNanoseconds = environment.limits.maximumNanoseconds
+        environment.limits.defaultNanoseconds = environment.limits.maxNanoseconds
         let clock = clock
         let log = log
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })

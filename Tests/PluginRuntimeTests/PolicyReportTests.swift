@@ -74,7 +74,10 @@ import Testing
             """
         let found = try #require(try read(text))
         var expected = PluginRequest(rpc: .leaseGrant)
-        (expected.name, expected.lease, expected.ttl, expected.revision) = ("n", 2, 3, 4)
+        expected.name = "n"
+        expected.lease = 2
+        expected.ttl = 3
+        expected.revision = 4
         #expect(found.request == expected && found.revision == 5 && !found.wasRejected && !found.hidesKeys)
         #expect(found.identity.peer == "h:1" && found.identity.source == .core)
         #expect(try read(#"{"rpc":"authenticate"}"#) == nil)

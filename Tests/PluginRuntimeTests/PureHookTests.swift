@@ -46,7 +46,8 @@ import Testing
     }
 
     @Test func decidesLikeAHookThatAlwaysRuns() throws {
-        let (always, pure) = (try chain(""), try chain("hook.pure('admit_validate')"))
+        let always = try chain("")
+        let pure = try chain("hook.pure('admit_validate')")
         let callers = [
             PluginIdentity(), alice, PluginIdentity(user: "bob"), PluginIdentity(user: "root"),
             PluginIdentity(user: "bob", roles: ["writer", "x"]), PluginIdentity(user: "eve", roles: ["writerx"]),
@@ -54,7 +55,8 @@ import Testing
         ]
         let keys = ["/a/x", "/a/y", "/b/", "/b/1", "/c/1", "/c/long", "x", "/", "/a"]
         var random = SystemRandomNumberGenerator()
-        var (allowed, cacheHits) = (0, 0)
+        var allowed = 0
+        var cacheHits = 0
         for _ in 0..<6000 {
             var request = PluginRequest(rpc: .txn)
             for _ in 0..<Int.random(in: 0...2, using: &random) {

@@ -92,10 +92,11 @@ import Testing
     }
 
     @Test func keysAndLinesAreBounded() {
-        let (rates, lines) = (PluginRates(), Lines())
+        let rates = PluginRates()
+        let lines = Lines()
         rates.setMembers(2)
         rates.send { lines.set($0) }
-        for key in 0..<PluginRates.maximumKeys {
+        for key in 0..<PluginRates.maxKeys {
             #expect(rates.take([UInt8(key & 255), UInt8(key >> 8)], limit: 1, time.clock))
         }
         // All further keys count as one.
@@ -104,7 +105,7 @@ import Testing
         #expect(lines.all.isEmpty)
         time.advance()
         rates.share(time.clock)
-        #expect(lines.all.count == PluginRates.maximumReported)
+        #expect(lines.all.count == PluginRates.maxReported)
     }
 
     @Test(arguments: ["", "x", "1", "1 zz", "1 abc", "-5 ab", "1 ab cd", "99999999999999999999 ab"])

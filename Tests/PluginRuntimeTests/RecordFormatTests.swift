@@ -35,13 +35,24 @@ import Testing
 
     private func finished() -> AuditRecord {
         var request = PluginRequest(rpc: .leaseGrant)
-        (request.name, request.lease, request.ttl, request.revision) = ("n", 2, 3, 4)
+        request.name = "n"
+        request.lease = 2
+        request.ttl = 3
+        request.revision = 4
         let caller = PluginIdentity(user: "u", roles: ["a", "b"], peer: "h:1", source: .core)
         return .of(request, by: caller) { record in
-            (record.stage, record.isAllowed, record.code, record.message) = (.completed, false, 7, "no")
-            (record.branch, record.deleted) = (.failure, 10)
-            (record.resultRevision, record.term, record.index) = (11, 12, 13)
-            (record.hooksMicroseconds, record.raftMicroseconds, record.totalMicroseconds) = (14, 15, 16)
+            record.stage = .completed
+            record.isAllowed = false
+            record.code = 7
+            record.message = "no"
+            record.branch = .failure
+            record.deleted = 10
+            record.resultRevision = 11
+            record.term = 12
+            record.index = 13
+            record.hooksMicroseconds = 14
+            record.raftMicroseconds = 15
+            record.totalMicroseconds = 16
             let label = PluginLabel(id: "q", version: "2")
             record.decisions = [
                 DecisionRecord(plugin: label, hook: .authz, verdict: .allow, microseconds: 5, detail: nil),
@@ -76,8 +87,12 @@ import Testing
     @Test func aPolicyIsAskedAgainAboutBothBranchesAndTheSameLeases() throws {
         var request = PluginRequest(
             rpc: .txn, ops: [PluginOp(kind: .compare, key: [0x61])] + put("/a").ops + get("/a").ops)
-        (request.ops[0].path, request.ops[0].target, request.ops[0].number) = ("compare.0", .lease, .max)
-        (request.ops[1].path, request.ops[1].lease, request.ops[2].path) = ("success.0", -7, "failure.0")
+        request.ops[0].path = "compare.0"
+        request.ops[0].target = .lease
+        request.ops[0].number = .max
+        request.ops[1].path = "success.0"
+        request.ops[1].lease = -7
+        request.ops[2].path = "failure.0"
         let entry = AuditRecord.of(request) { $0.request.ops[1].isSkipped = true }
         let line = try #require(try lines("level = 'full'", [entry]).first)
         #expect(line.contains(#""skipped":[{"kind":"put""#) && line.contains(#""lease":"-000000000000007""#))
@@ -115,7 +130,8 @@ import Testing
         var request = put("/a")
         request.ops = request.ops.map { op in
             var op = op
-            (op.lease, op.previousKV) = (7, true)
+            op.lease = 7
+            op.previousKV = true
             return op
         }
         let start = #"{"kind":"put","key":"/a","value_size":1"#
@@ -153,7 +169,9 @@ import Testing
 
     @Test func rangesAndComparesAreWrittenWhole() throws {
         var range = PluginOp(kind: .range, key: [0xFF], rangeEnd: [0xFF, 1])
-        (range.path, range.limit, range.revision) = ("success.0", 2, 3)
+        range.path = "success.0"
+        range.limit = 2
+        range.revision = 3
         var records: [AuditRecord] = [.of(PluginRequest(rpc: .txn, ops: [range]))]
         var expected = [
             #"{"kind":"range","path":"success.0","key_b64":"/w==","range_end_b64":"/wE=","limit":2,"revision":3}"#
@@ -164,7 +182,9 @@ import Testing
         ]
         for (target, result, name, sign) in compares {
             var op = PluginOp(kind: .compare, key: [0x61])
-            (op.target, op.result, op.number) = (target, result, 5)
+            op.target = target
+            op.result = result
+            op.number = 5
             records.append(.of(PluginRequest(rpc: .txn, ops: [op])))
             let number = target == .lease ? #""lease":"0000000000000005""# : #""number":5"#
             expected.append(#"{"kind":"compare","key":"a","target":"\#(name)","result":"\#(sign)",\#(number)}"#)
@@ -237,7 +257,8 @@ import Testing
 
     /// Event loops and the plugin thread write the same lines.
     @Test func aLineIsTheSameWhateverCameBefore() throws {
-        let (one, other) = (PluginLabel(id: "q", version: "1"), PluginLabel(id: "r", version: "1"))
+        let one = PluginLabel(id: "q", version: "1")
+        let other = PluginLabel(id: "r", version: "1")
         func decision(
             _ plugin: PluginLabel, _ hook: PluginHook = .authz, _ verdict: DecisionRecord.Verdict = .allow,
             _ time: UInt32 = 0, text: String? = nil
@@ -261,7 +282,7 @@ import Testing
         var records: [AuditRecord] = []
         func take(_ entry: AuditRecord) {
             records.append(entry)
-            encoder.take(entry)
+            encoder.writeRecord(entry)
         }
         for change in changes {
             var entry = AuditRecord.of(put("/a")) { $0.decisions = [usual] }
@@ -291,7 +312,11 @@ import Testing
         _ = hooks.audit([
             .of(put("/a/1", "123")), .of(put("/b")) { $0.stage = .completed }, .of(get("/a/1")),
             .of(put("/a/1")) { $0.request.ops[0].isSkipped = true },
-            .of(put("/a/1")) { $0.code = 8 }, .of(put("/a/1")) { ($0.code, $0.isAllowed) = (7, false) },
+            .of(put("/a/1")) { $0.code = 8 },
+            .of(put("/a/1")) {
+                $0.code = 7
+                $0.isAllowed = false
+            },
         ])
         let found = hooks.set.metricFamilies().flatMap(\.samples).map { sample in
             sample.labels.dropFirst().map(\.value).joined(separator: " ") + " \(sample.value)"

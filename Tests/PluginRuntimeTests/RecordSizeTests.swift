@@ -74,7 +74,10 @@ import Testing
             plugin: PluginLabel(id: "q", version: "1"), hook: .authz, verdict: .deny, microseconds: 1,
             detail: .init(text: text, annotations: [("a", text)]))
         return .of(request, by: caller) { record in
-            (record.stage, record.isAllowed, record.code, record.message) = (.completed, false, 7, text)
+            record.stage = .completed
+            record.isAllowed = false
+            record.code = 7
+            record.message = text
             record.decisions = Array(repeating: decision, count: 20)
             record.details = [("list", .array(Array(repeating: .string(text), count: 40)))]
         }

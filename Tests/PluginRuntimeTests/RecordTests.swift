@@ -12,19 +12,35 @@ import Testing
         var op = PluginOp(
             kind: .range, key: Array("/old".utf8), rangeEnd: Array("/olf".utf8), value: Array("secret".utf8))
         op.path = "success.0"
-        (op.lease, op.limit, op.revision, op.number) = (1, 2, 3, 4)
-        (op.previousKV, op.ignoreValue, op.ignoreLease, op.keysOnly, op.countOnly, op.serializable) = (
-            true, true, true, true, true, true
-        )
-        (op.target, op.result) = (.lease, .less)
+        op.lease = 1
+        op.limit = 2
+        op.revision = 3
+        op.number = 4
+        op.previousKV = true
+        op.ignoreValue = true
+        op.ignoreLease = true
+        op.keysOnly = true
+        op.countOnly = true
+        op.serializable = true
+        op.target = .lease
+        op.result = .less
         var request = PluginRequest(rpc: .txn, ops: [op])
-        (request.ttl, request.lease, request.revision, request.name) = (5, 6, 7, "somebody")
+        request.ttl = 5
+        request.lease = 6
+        request.revision = 7
+        request.name = "somebody"
         var record = AuditRecord(
             stage: .completed, id: "old", microseconds: 8, clusterID: 9, memberID: 10, request: request, identity: alice
         )
-        (record.isAllowed, record.code, record.message) = (false, 11, "refused")
-        (record.resultRevision, record.term, record.index) = (12, 13, 14)
-        (record.hooksMicroseconds, record.raftMicroseconds, record.totalMicroseconds) = (15, 16, 17)
+        record.isAllowed = false
+        record.code = 11
+        record.message = "refused"
+        record.resultRevision = 12
+        record.term = 13
+        record.index = 14
+        record.hooksMicroseconds = 15
+        record.raftMicroseconds = 16
+        record.totalMicroseconds = 17
         return record
     }
 
@@ -87,7 +103,7 @@ import Testing
         #expect(
             lines.lines[0] == lines.lines[1] && lines.lines[2] == lines.lines[3] && lines.lines[0] != lines.lines[2])
         lines.failure = "no space"
-        let failed = EventHooks.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
+        let failed = EventHooks.AuditOutcome.failed(.auditFailure(of: "p", "the audit record cannot be written"))
         #expect(events.audit(records) == [failed, failed])
     }
 
@@ -98,7 +114,7 @@ import Testing
         records[1].request = put("/quiet/a")
         var results: [([String], Double?)] = []
         let script = "function(rec) rec:count() return writer:write(rec) end"
-        for (audit, isRelieved) in [(script, false), ("hook.records", false), ("hook.records", true)] {
+        for (audit, hasRecordPlan) in [(script, false), ("hook.records", false), ("hook.records", true)] {
             let fixture = try PluginFixture()
             let lines = MemorySink.Lines()
             fixture.environment.openSink = { options throws(SinkError) in
@@ -124,11 +140,11 @@ import Testing
                     """)
             let set = try fixture.load("[[plugin]]\nname = \"p\"")
             let events = try EventHooks(set)
-            if isRelieved {
+            if hasRecordPlan {
                 let encoder = AuditEncoder(set)
                 #expect(!records.contains(where: encoder.othersUse))
                 for record in records {
-                    encoder.take(record)
+                    encoder.writeRecord(record)
                     #expect(events.audit(record, isSeen: true).isOptional)
                 }
                 events.write(try #require(encoder.finish()))

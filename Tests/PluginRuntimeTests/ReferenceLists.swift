@@ -6,7 +6,7 @@ import MoonraftText
 /// of list -->`.
 enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [
-        ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics),
+        ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics), ("record", record),
     ]
 
     /// Returns the document with up-to-date lists; nil if one is missing.
@@ -23,6 +23,10 @@ enum ReferenceLists {
 
     private static func table(_ columns: [String], _ rows: [[String]]) -> String {
         ([columns, columns.map { _ in "---" }] + rows).map { "| \($0.joined(separator: " | ")) |\n" }.joined()
+    }
+
+    private static var record: String {
+        table(["Field", "Meaning"], RecordField.all.map { ["`rec.\($0.name)`", $0.summary] })
     }
 
     private static var calls: String {
@@ -62,11 +66,11 @@ enum ReferenceLists {
         return table(
             ["Budget of a call", "Default", "Largest"],
             [
-                ["`instructions`", "\(limits.defaultInstructions)", "\(limits.maximumInstructions)"],
-                ["`time`", milliseconds(limits.defaultNanoseconds), milliseconds(limits.maximumNanoseconds)],
+                ["`instructions`", "\(limits.defaultInstructions)", "\(limits.maxInstructions)"],
+                ["`time`", milliseconds(limits.defaultNanoseconds), milliseconds(limits.maxNanoseconds)],
                 [
                     "`memory` of a VM", SettingText.text(size: limits.defaultMemory),
-                    SettingText.text(size: limits.maximumMemory),
+                    SettingText.text(size: limits.maxMemory),
                 ],
             ])
     }

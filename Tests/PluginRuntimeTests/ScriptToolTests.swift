@@ -77,10 +77,12 @@ import Testing
     }
 
     @Test func aKeyAndTheKeysThatAreAddedToItGetOneLease() throws {
-        var (request, pool, lastID) = (put("/from/a"), LeasePool(), Int64(0))
+        var request = put("/from/a")
+        var pool = LeasePool()
+        var lastID = Int64(0)
         request.ops[0].ttl = 60
         _ = try chain("").evaluate(&request, alice)
-        _ = pool.lease(for: 60, keys: LeasePool.maximumKeys - 1, now: 0) { 7 }
+        _ = pool.lease(for: 60, keys: LeasePool.maxKeys - 1, now: 0) { 7 }
         _ = request.additions(reads: nil, requirements: nil) {
             pool.lease(for: $0, keys: $1, now: 0) {
                 lastID += 1
@@ -114,7 +116,8 @@ import Testing
         try fixture.package(
             "q", manifest: Self.manifest, lua: edits[changed].map { Self.lua.replacing(changed, with: $0) } ?? Self.lua)
         let chain = try chain("[[plugin]]\nname = \"q\"\nshadow_of = \"p\"\n")
-        var (write, call) = (put("/from/a"), add.request)
+        var write = put("/from/a")
+        var call = add.request
         #expect(chain.evaluate(&write, alice).decision.isAllowed && write.added.map(\.ttl) == [60])
         #expect(chain.evaluate(&call, alice, script: add).result == Array(#"{"sum":2}"#.utf8))
         #expect(call.ops.map(\.value) == [Array("2".utf8)] && chain.reads?.plugins == ["p"])

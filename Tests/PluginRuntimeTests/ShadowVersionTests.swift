@@ -66,7 +66,8 @@ import Testing
     // MARK: In the cluster's set
 
     @Test func aShadowOfTheClusterRunsItsOwnVersion() throws {
-        let (old, new) = (try edit(longest: 9), try edit(longest: 3))
+        let old = try edit(longest: 9)
+        let new = try edit(longest: 3)
         let shared = try SharedBindings(
             activation: 1, set: 1, text: Self.plain + Self.shadow, packages: [old], shadows: ["next": new])
         let set = try PluginSet(bindings: [], directory: "", environment: fixture.environment, shared: shared)
@@ -98,7 +99,7 @@ import Testing
         let differences = set.plugins[1].differences
         #expect(differences.json.hasPrefix(#"{"counts":{"admit_validate":50}"#))
         #expect(differences.recent.map { $0.request[2].value } == (130..<150).map { "/\($0)" })
-        #expect(differences.recent[0].request[3].value.count == ShadowDifferences.maximumTextBytes + 1)
+        #expect(differences.recent[0].request[3].value.count == ShadowDifferences.maxTextBytes + 1)
     }
 
     @Test func differencesSurviveAReloadButNotANewVersion() throws {

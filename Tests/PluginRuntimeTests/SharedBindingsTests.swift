@@ -49,13 +49,6 @@ import Testing
         #expect(set.own.isEmpty)
     }
 
-    @Test func aMembersOwnBindingKeepsItsID() {
-        let own = "[[plugin]]\nname = \"limit\"\nmode = \"off\"\n"
-        #expect(
-            Self.problem { try Self.set("[[plugin]]\nname = \"limit\"\n", own: own) }
-                == "bindings (set 2):1:3: plugin.id: this member binds \"limit\" itself, at node.toml:1:3")
-    }
-
     @Test(arguments: ["/etc/passwd", "../secret", "a/../../b"])
     func onlyFilesBesideTheConfigurationCanBeNamed(_ path: String) {
         let text = "[[plugin]]\nname = \"limit\"\nconfig = { rules = \"\(path)\" }\n"

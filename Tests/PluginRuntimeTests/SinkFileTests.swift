@@ -39,7 +39,10 @@ import Testing
 
     @Test func aFileMayReachItsSizeAndOnlyTheOldestOnesGo() throws {
         for name in ["x.bak", "xy.19700101T000000.000000Z"] { try fixture.write("sinks/" + name, "other") }
-        let sink = try open { ($0.maximumBytes, $0.maximumFiles) = (4, 2) }
+        let sink = try open {
+            $0.maxBytes = 4
+            $0.maxFiles = 2
+        }
         for (second, line) in ["too large", "a", "b", "c", "d", "e"].enumerated() {
             try write(line, to: sink, now: Double(second + 1))
         }
@@ -51,7 +54,7 @@ import Testing
     }
 
     @Test func rotationsAtTheSameTimeOverwriteNothing() throws {
-        let sink = try open { $0.maximumBytes = 2 }
+        let sink = try open { $0.maxBytes = 2 }
         for line in ["a", "b", "c", "d"] { try write(line, to: sink, now: 1) }
         let all = RotatedFiles.all(of: directory + "/x")
         #expect(try all.map { try String(contentsOfFile: $0, encoding: .utf8) } == ["a\n", "b\n", "c\n", "d\n"])
@@ -59,7 +62,7 @@ import Testing
     }
 
     @Test func theAgeOfAFileCountsFromItsFirstLine() throws {
-        let sink = try open { $0.maximumAge = 10 }
+        let sink = try open { $0.maxAge = 10 }
         try sink.tick(now: 50)
         for (line, now) in [("a", 100.0), ("b", 109), ("c", 110), ("d", 119)] { try write(line, to: sink, now: now) }
         for now in [119.0, 120, 500] { try sink.tick(now: now) }
@@ -88,7 +91,11 @@ import Testing
     @Test func aChainHasTheDocumentedFormAndGoesOnFromTheNewestRotatedFile() throws {
         let key = Array("key".utf8)
         for now in [10.0, 20, 30] {
-            let sink = try open { ($0.isChained, $0.chainKey, $0.maximumAge) = (true, key, 1) }
+            let sink = try open {
+                $0.isChained = true
+                $0.chainKey = key
+                $0.maxAge = 1
+            }
             try write("{}", to: sink, now: now)
             try sink.tick(now: now + 1)
             sink.close()
@@ -108,7 +115,10 @@ import Testing
     @Test func aLineOfAnotherChainDoesNotFitThoughItHasTheNextNumber() throws {
         var lines: [Substring] = []
         for name in ["a", "b"] {
-            let sink = try open { ($0.path, $0.isChained) = (name, true) }
+            let sink = try open {
+                $0.path = name
+                $0.isChained = true
+            }
             for _ in 0..<2 { try write("{\"\(name)\":1}", to: sink, now: 1) }
             lines += try read(name).split(separator: "\n")
         }
@@ -121,7 +131,11 @@ import Testing
 
     @Test func checkpointsComeAtTheirIntervalAndSignTheDocumentedText() throws {
         let key = try #require(PrivateKey(generating: .ed25519))
-        let sink = try open { ($0.isChained, $0.signingKey, $0.checkpointInterval) = (true, Array(key.pem.utf8), 10) }
+        let sink = try open {
+            $0.isChained = true
+            $0.signingKey = Array(key.pem.utf8)
+            $0.checkpointInterval = 10
+        }
         for now in [100.0, 109, 110] {
             try write("{}", to: sink, now: now)
             try sink.tick(now: now)

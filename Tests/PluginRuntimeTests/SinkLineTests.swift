@@ -173,7 +173,9 @@ import Testing
             ["on_event": "function() out:write('x') end", "audit": "function() out:write('y') end"])
         let receipt = hooks.audit(.of(put("/a")))
         sinks.lines.failure = "no space"
-        #expect(hooks.flushAudit().outcome(receipt) == .failed(text: "plugin p: the audit record cannot be written"))
+        #expect(
+            hooks.flushAudit().outcome(receipt) == .failed(.auditFailure(of: "p", "the audit record cannot be written"))
+        )
         #expect(fixture.logged("audit sink failed") == ["error error=no space"])
         sinks.lines.failure = nil
         _ = hooks.audit(.of(put("/a")))

@@ -44,7 +44,7 @@ import Testing
     @Test func aFileHasTheDocumentedDefaults() throws {
         let options = try opened("path = 'a/b'")
         #expect(options.path == "a/b" && options.target == .file && options.mode == 0o600 && options.sync == .batch)
-        #expect(options.maximumBytes == 67_108_864 && options.maximumAge == 0 && options.maximumFiles == 10)
+        #expect(options.maxBytes == 67_108_864 && options.maxAge == 0 && options.maxFiles == 10)
         #expect(!options.isChained && options.checkpointInterval == 60)
     }
 
@@ -52,9 +52,14 @@ import Testing
         let pem = try #require(PrivateKey(generating: .ed25519)).pem
         try fixture.write("pem", pem)
         var expected = SinkOptions(path: "a")
-        (expected.maximumBytes, expected.maximumAge, expected.maximumFiles) = (2000, 1.5, 3)
-        (expected.mode, expected.sync, expected.checkpointInterval) = (0o640, .interval, 7)
-        (expected.isChained, expected.chainKey) = (true, Array("hush".utf8))
+        expected.maxBytes = 2000
+        expected.maxAge = 1.5
+        expected.maxFiles = 3
+        expected.mode = 0o640
+        expected.sync = .interval
+        expected.checkpointInterval = 7
+        expected.isChained = true
+        expected.chainKey = Array("hush".utf8)
         expected.signingKey = Array(pem.utf8.dropLast())
         let binding = "config.pem = { file = \"pem\" }"
         let options = """
@@ -91,16 +96,19 @@ import Testing
         let target = try webhook("url = 'http://h'")
         #expect(target.isCloudEvents && target.batch == 500 && target.headers.isEmpty && target.signingKey == nil)
         #expect(target.delivery.timeout == 10 && target.delivery.patience == 0 && !target.delivery.isSpooled)
-        #expect(target.delivery.maximumSpool == 268_435_456)
+        #expect(target.delivery.maxSpool == 268_435_456)
         #expect(try webhook("url = 'http://h'", hook: "audit").delivery.isSpooled)
     }
 
     @Test func everyOptionOfAWebhookArrives() throws {
         var expected = WebhookTarget(url: try SinkURL("https://h/in"))
-        (expected.isCloudEvents, expected.batch, expected.signingKey) = (false, 7, Array("hush".utf8))
+        expected.isCloudEvents = false
+        expected.batch = 7
+        expected.signingKey = Array("hush".utf8)
         expected.headers = [.init(name: "A", value: "hush"), .init(name: "B", value: "b c")]
-        (expected.delivery.timeout, expected.delivery.patience) = (2.5, 30)
-        expected.delivery.maximumSpool = 2_000_000
+        expected.delivery.timeout = 2.5
+        expected.delivery.patience = 30
+        expected.delivery.maxSpool = 2_000_000
         expected.delivery.tls.authorities = fixture.root + "/ca"
         expected.delivery.tls.certificate = fixture.root + "/certificate"
         expected.delivery.tls.key = fixture.root + "/key"

@@ -46,7 +46,9 @@ import Testing
         let fixture = try PluginFixture()
         let directory = fixture.root + "/sinks"
         var options = SinkOptions(path: "x.log")
-        (options.maximumBytes, options.maximumFiles, options.maximumAge) = (1024, 3, 60)
+        options.maxBytes = 1024
+        options.maxFiles = 3
+        options.maxAge = 60
         let sink = try FileSink(directory: directory, options: options)
         var now = 1_700_000_000.0
         for i in 0..<40 {
@@ -72,7 +74,8 @@ import Testing
         let fixture = try PluginFixture()
         let directory = fixture.root + "/sinks"
         var options = SinkOptions(path: "x.log")
-        (options.isChained, options.maximumBytes) = (true, 1024)
+        options.isChained = true
+        options.maxBytes = 1024
         let sink = try FileSink(directory: directory, options: options)
         let line = "{\"text\":\"\(String(repeating: "x", count: 600))\"}"
         try write(sink, line)
@@ -142,7 +145,9 @@ import Testing
         let fixture = try PluginFixture()
         let directory = fixture.root + "/sinks"
         var options = SinkOptions(path: "x.log")
-        (options.isChained, options.chainKey, options.maximumBytes) = (true, key, 2000)
+        options.isChained = true
+        options.chainKey = key
+        options.maxBytes = 2000
         // With rotation and reopening in between.
         for start in [0, 4, 8] {
             let sink = try FileSink(directory: directory, options: options)
@@ -212,7 +217,7 @@ import Testing
         let set = try fixture.load("[[plugin]]\nname = \"p\"")
         #expect(set.auditNeed(.decided, put("/a"), alice) == .required)
         let events = try EventHooks(set)
-        let failed = EventHooks.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
+        let failed = EventHooks.AuditOutcome.failed(.auditFailure(of: "p", "the audit record cannot be written"))
         #expect(
             events.audit([record(put("/a")), record(put("/refuse")), record(put("/b"))]) == [
                 .written, failed, .written,

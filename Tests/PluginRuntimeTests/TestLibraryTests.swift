@@ -116,7 +116,8 @@ import Testing
     @Test func aTrialNamesEachChangeButNoValue() {
         let old = PluginOp(kind: .put, key: [0x61], rangeEnd: [0x62], value: [1])
         var new = PluginOp(kind: .put, key: [0x63], rangeEnd: [0x64], value: [1, 2])
-        (new.lease, new.limit) = (1, 5)
+        new.lease = 1
+        new.limit = 5
         let expected =
             #"key "a" becomes "c", range end "b" becomes "d", value of "c", 1 to 2 bytes, lease of "c", "#
             + "limit 0 becomes 5"

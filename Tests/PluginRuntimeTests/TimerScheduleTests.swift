@@ -9,7 +9,8 @@ import Testing
 
 @Suite struct TimerScheduleTests {
     private func times(_ cron: String, in zone: String = "UTC", after start: String, _ count: Int) throws -> [String] {
-        let (expression, rules) = (try CronExpression(cron), try #require(TimeZones.shared.rules(zone)))
+        let expression = try CronExpression(cron)
+        let rules = try #require(TimeZones.shared.rules(zone))
         var time = Int64(try #require(Timestamp.parse(start)))
         return (0..<count).map { _ in
             time = expression.next(after: time, in: rules)
@@ -45,7 +46,10 @@ import Testing
     @Test func missedTimesCauseOneRunAndAWrongClockStopsNothing() {
         func state(_ sequence: UInt64, at time: Int64, steps: UInt64, cursor: [UInt8]? = nil) -> TimerState {
             var state = TimerState()
-            (state.sequence, state.startedAt, state.steps, state.cursor) = (sequence, time, steps, cursor)
+            state.sequence = sequence
+            state.startedAt = time
+            state.steps = steps
+            state.cursor = cursor
             return state
         }
         let schedule = TimerSchedule.interval(1000)
@@ -64,7 +68,9 @@ import Testing
 
     @Test(arguments: [1, 59, 600, 86_400] as [Int64])
     func keysShareLeasesAndNeverEndEarly(lifetime: Int64) {
-        var (pool, lastID, ends) = (LeasePool(), Int64(0), [Int64: Double]())
+        var pool = LeasePool()
+        var lastID = Int64(0)
+        var ends = [Int64: Double]()
         var isInTime = true
         for key in 0..<100_000 {
             let now = 1000.3 + Double(key) / 5000

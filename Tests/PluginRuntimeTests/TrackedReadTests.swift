@@ -85,7 +85,9 @@ import Testing
             random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             return (random >> 33) % 100 < percent
         }
-        var (queue, pipelined, conflicts) = ([Entry](), 0, 0)
+        var queue = [Entry]()
+        var pipelined = 0
+        var conflicts = 0
         for seed in 1...3000 {
             if let entry = try evaluate(seed, over: pending) { queue.append(entry) }
             if chance(5) { store.put(Array("k\(seed % 6 + 1)".utf8), Array("\(seed % 3)".utf8)) }

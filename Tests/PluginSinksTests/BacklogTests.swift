@@ -19,7 +19,7 @@ import Testing
     }
 
     private func spool(_ maximum: Int = 1 << 20) throws -> SpoolBacklog {
-        try SpoolBacklog(directory: directory, maximumBytes: maximum)
+        try SpoolBacklog(directory: directory, maxBytes: maximum)
     }
 
     @Test func linesComeInOrderAndStayUntilTheyAreDropped() throws {

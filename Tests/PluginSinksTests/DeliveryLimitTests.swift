@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func aBatchMayHaveExactlyItsBytes() throws {
-        for backlog in [MemoryBacklog(), try SpoolBacklog(directory: directory, maximumBytes: 100)] as [any Backlog] {
+        for backlog in [MemoryBacklog(), try SpoolBacklog(directory: directory, maxBytes: 100)] as [any Backlog] {
             for line in ["aaaa", "bbbb", "cccc"] { try add(line, to: backlog) }
             #expect(try backlog.first(9, bytes: 10)?.count == 2)
             #expect(try backlog.first(9, bytes: 9)?.count == 1)
@@ -69,7 +69,7 @@ import Testing
     }
 
     @Test func aSpoolIsFullAboveHalfAndRejectsAboveAll() throws {
-        let spool = try SpoolBacklog(directory: directory, maximumBytes: 10)
+        let spool = try SpoolBacklog(directory: directory, maxBytes: 10)
         try add("1234", to: spool)
         #expect(!spool.isFull)
         try add("", to: spool)
@@ -87,7 +87,7 @@ import Testing
         for (name, text) in [("9.lines", "a\nb\n"), ("10.lines", "c\nd\n"), ("position", position)] {
             try Data(text.utf8).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
         }
-        let spool = try SpoolBacklog(directory: directory, maximumBytes: 100)
+        let spool = try SpoolBacklog(directory: directory, maxBytes: 100)
         #expect(try spool.countLines() == expected.split(separator: " ").count)
         var lines: [String] = []
         for _ in 0..<5 {

@@ -76,7 +76,9 @@ import Testing
         #expect(ticket.isSettled)
         try await respond(.received(1))
         var expected = SinkDelivery.State()
-        (expected.accepted, expected.settled, expected.requests) = (6, 6, 3)
+        expected.accepted = 6
+        expected.settled = 6
+        expected.requests = 3
         #expect(state == expected && log.isEmpty)
     }
 
@@ -90,7 +92,10 @@ import Testing
             try await respond(outcome)
         }
         var expected = SinkDelivery.State()
-        (expected.accepted, expected.settled, expected.deadLetters, expected.requests) = (2, 2, 1, 3)
+        expected.accepted = 2
+        expected.settled = 2
+        expected.deadLetters = 1
+        expected.requests = 3
         #expect(state == expected)
         #expect(try String(contentsOfFile: directory + "/dead.jsonl", encoding: .utf8) == "a\n")
         #expect(

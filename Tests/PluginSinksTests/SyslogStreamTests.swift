@@ -22,14 +22,16 @@ import Testing
         defer { server.close(promise: nil) }
         var options = DeliveryOptions()
         options.timeout = isReading ? 60 : 1
-        let stream = SyslogStream(
-            "127.0.0.1", try #require(server.localAddress?.port), isSecure: false,
-            try Dialer(on: loop, options, threads: .init(count: 1), resolver: .init { _ in }))
-        defer { loop.execute { stream.close() } }
+        let port = try #require(server.localAddress?.port)
+        let dialer = try Dialer(on: loop, options, threads: .init(count: 1), resolver: .init { _ in })
+        let stream = try await loop.submit {
+            NIOLoopBound(SyslogStream("127.0.0.1", port, isSecure: false, dialer), eventLoop: loop)
+        }.get()
+        defer { loop.execute { stream.value.close() } }
         // More than the server's buffer takes, and less than that of the sender.
         let batch = ExportBatch(bytes: [UInt8](repeating: 0x78, count: 20_000) + [0x0A], count: 1)
         let outcome = loop.makePromise(of: ExportOutcome.self)
-        loop.execute { stream.send(batch) { outcome.succeed($0) } }
+        loop.execute { stream.value.send(batch) { outcome.succeed($0) } }
         let expected: ExportOutcome = isReading ? .received(1) : .failed("the server takes no messages", after: nil)
         #expect(try await outcome.futureResult.get() == expected)
         try await accepted.futureResult.get().close()

@@ -66,12 +66,16 @@ import Testing
         target.delivery.timeout = 60
         let dialer = try Dialer(on: loop, target.delivery, threads: .init(count: 1), resolver: .init { _ in })
         #expect(dialer.timeout == .seconds(60))
-        let transport = WebhookTransport(target, dialer)
-        defer { loop.execute { transport.close() } }
+        let transport = try await loop.submit { [target] in
+            NIOLoopBound(WebhookTransport(target, dialer), eventLoop: loop)
+        }.get()
+        defer { loop.execute { transport.value.close() } }
         var outcomes: [ExportOutcome] = []
         for _ in 0..<count {
             let outcome = loop.makePromise(of: ExportOutcome.self)
-            loop.execute { transport.send(ExportBatch(bytes: Array("1\n2\n".utf8), count: 2)) { outcome.succeed($0) } }
+            loop.execute {
+                transport.value.send(ExportBatch(bytes: Array("1\n2\n".utf8), count: 2)) { outcome.succeed($0) }
+            }
             outcomes.append(try await outcome.futureResult.get())
         }
         return (outcomes, script.requests.withLock { $0 })

@@ -88,7 +88,8 @@ import Testing
     }
 
     @Test func aCarriedCallHasNoCertificateAndWaitsForItsTransport() throws {
-        let (server, transport) = (try EmbeddedServer(), Transport())
+        let server = try EmbeddedServer()
+        let transport = Transport()
         let call = try carried(server, transport)
         #expect(call.certificateName == nil && call.peer.description == "10.0.0.1:5")
         #expect(call.metadata.string("token") == "t")
@@ -108,7 +109,8 @@ import Testing
     }
 
     @Test func aTransportThatCancelsHearsNothingMore() throws {
-        let (server, transport) = (try EmbeddedServer(), Transport())
+        let server = try EmbeddedServer()
+        let transport = Transport()
         let call = try carried(server, transport)
         call.send([1])
         call.drain()

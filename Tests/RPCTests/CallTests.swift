@@ -292,7 +292,7 @@ import Testing
         defer { client.close() }
         let services = server.server.services[0]
         func pooledCalls() throws -> Int? {
-            try server.server.loops[0].eventLoop.submit { services.sessions?.calls.count }.wait()
+            try server.server.loops[0].eventLoop.submit { services.value?.sessions.calls.count }.wait()
         }
         for _ in 0..<10 { _ = client.unary(TestMethod.echo.path, [1]) }
         #expect(try pooledCalls() == 1)

@@ -17,7 +17,9 @@ import Testing
 
     @Test func theServerAnnouncesItsLimitsAndOpensTheWindowsAtHalf() throws {
         let server = try EmbeddedServer {
-            ($0.maxConcurrentStreams, $0.initialWindowBytes, $0.maxHeaderListBytes) = (7, 2000, 5000)
+            $0.maxConcurrentStreams = 7
+            $0.initialWindowBytes = 2000
+            $0.maxHeaderListBytes = 5000
             $0.connectionWindowBytes = 70_000
         }
         let first = try server.sendHello()
@@ -111,7 +113,10 @@ import Testing
     }
 
     @Test func aStreamIsFullAboveItsHighMarkUntilItIsBelowItsLowMark() throws {
-        let server = try EmbeddedServer { ($0.writeBufferHighWaterBytes, $0.writeBufferLowWaterBytes) = (100, 20) }
+        let server = try EmbeddedServer {
+            $0.writeBufferHighWaterBytes = 100
+            $0.writeBufferLowWaterBytes = 20
+        }
         try server.sendHello(window: 0)
         try server.request(1, EmbeddedServer.stream)
         let call = try #require(server.service.calls.first)
@@ -137,7 +142,10 @@ import Testing
     }
 
     @Test func aSilentClientIsPingedOnceAndThenDropped() throws {
-        let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
+        let server = try EmbeddedServer {
+            $0.keepaliveInterval = .seconds(70)
+            $0.keepaliveTimeout = .seconds(30)
+        }
         try server.sendHello()
         let connection = try server.http2()
         let due = connection.lastReadAt + .seconds(70)
@@ -153,7 +161,9 @@ import Testing
 
     @Test(arguments: [false, true]) func aClientThatDoesNotReadIsDroppedUnlessItReadsAgain(readsAgain: Bool) throws {
         let server = try EmbeddedServer {
-            ($0.stalledConnectionTimeout, $0.keepaliveInterval, $0.idleTimeout) = (.seconds(40), .hours(9), .hours(9))
+            $0.stalledConnectionTimeout = .seconds(40)
+            $0.keepaliveInterval = .hours(9)
+            $0.idleTimeout = .hours(9)
         }
         try server.sendHello()
         let connection = try server.http2()
@@ -187,7 +197,8 @@ import Testing
 
     @Test func aRequestThatNeverArrivesAndAResponseThatIsNeverReadEnd() throws {
         let server = try EmbeddedServer {
-            ($0.requestReceiveTimeout, $0.stalledStreamTimeout) = (.seconds(40), .seconds(90))
+            $0.requestReceiveTimeout = .seconds(40)
+            $0.stalledStreamTimeout = .seconds(90)
         }
         try server.sendHello(window: 0)
         let unread = try server.call(1)

@@ -81,7 +81,8 @@ import Testing
         final class Stream {}
         var table = StreamTable<Stream>()
         var model: [Int32: Stream] = [:]
-        var (last, seed): (Int32, UInt64) = (-1, 1)
+        var last: Int32 = -1
+        var seed: UInt64 = 1
         func random(below bound: Int32) -> Int32 {
             seed = seed &* 6_364_136_223_846_793_005 &+ 1
             return Int32(seed >> 33) % bound
@@ -100,7 +101,8 @@ import Testing
             let removed = table.remove(id)?.takeRetainedValue()
             #expect(removed === model.removeValue(forKey: id))
         }
-        let (ids, count) = (table.ids, table.count)
+        let ids = table.ids
+        let count = table.count
         #expect(ids == model.keys.sorted())
         #expect(count == model.count)
     }

@@ -56,7 +56,8 @@ import Testing
         }
         let server = try EmbeddedServer()
         try server.send(post("/0"))
-        let (pipeline, parsed) = (server.channel.pipeline.syncOperations, HeadCounter())
+        let pipeline = server.channel.pipeline.syncOperations
+        let parsed = HeadCounter()
         try pipeline.addHandler(parsed, position: .before(pipeline.handler(type: HTTPServerPipelineHandler.self)))
         try server.send((1...2000).map { post("/\($0)") }.joined())
 
@@ -115,9 +116,9 @@ import Testing
 
     @Test(arguments: Wait.allCases) func eachWaitHasItsOwnLimit(wait: Wait) throws {
         let server = try EmbeddedServer {
-            ($0.handshakeTimeout, $0.requestReceiveTimeout, $0.idleTimeout) = (
-                .seconds(1000), .seconds(3000), .seconds(5000)
-            )
+            $0.handshakeTimeout = .seconds(1000)
+            $0.requestReceiveTimeout = .seconds(3000)
+            $0.idleTimeout = .seconds(5000)
         }
         try server.send(String(post("/x").dropLast(wait == .forHead ? 10 : wait == .forBody ? 1 : 0)))
         if wait == .forNextRequest {

@@ -245,7 +245,8 @@ import Testing
         }
         defer { server.stop() }
         let token = [("token", String(repeating: "t", count: 2000))]
-        let (greedy, other) = (try RawPeer(port: server.port), try RawPeer(port: server.port))
+        let greedy = try RawPeer(port: server.port)
+        let other = try RawPeer(port: server.port)
         for peer in [greedy, other] { peer.sendHello() }
         for stream: UInt32 in [1, 3] { greedy.request(stream, TestMethod.never.path, grpcMessage([1]), token) }
         #expect(greedy.response(3).headers["grpc-status"] == "8")

@@ -10,7 +10,7 @@ import Testing
 @Suite struct HTTPClientConnectionTests {
     /// The results of a request whose server sends `chunks` and then closes the connection.
     private func results(_ chunks: String..., limit: Int = 1024, collectsBody: Bool = true) throws -> [String] {
-        let connection = HTTPClientConnection(maximumResponseBytes: limit, collectsBody: collectsBody)
+        let connection = HTTPClientConnection(maxResponseBytes: limit, collectsBody: collectsBody)
         let channel = EmbeddedChannel(handlers: connection.makeHandlers())
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         var results: [String] = []

@@ -24,10 +24,11 @@ final class TokenIdentifier: ClientIdentifier {
 
         init(isUnauthenticated: Bool) throws {
             var limits = RPCServerConfiguration()
-            (limits.sliceBytes, limits.turnTime) = (2, .milliseconds(4))
-            (limits.unauthenticatedSliceBytes, limits.unauthenticatedTurnTime, limits.unauthenticatedTimeDivisor) = (
-                1, .milliseconds(2), 5
-            )
+            limits.sliceBytes = 2
+            limits.turnTime = .milliseconds(4)
+            limits.unauthenticatedSliceBytes = 1
+            limits.unauthenticatedTurnTime = .milliseconds(2)
+            limits.unauthenticatedTimeDivisor = 5
             let loop = ServerLoop(eventLoop: channel.eventLoop, index: 0, configuration: limits)
             loop.loginPolicy = isUnauthenticated ? TokenIdentifier() : nil
             share = ClientShare(loop)
@@ -115,10 +116,12 @@ final class TokenIdentifier: ClientIdentifier {
 
     @Test func busyUnauthenticatedClientsShareOnePartOfTheTime() {
         var limits = RPCServerConfiguration()
-        (limits.unauthenticatedTimeDivisor, limits.maxUnauthenticatedPause) = (5, .milliseconds(17))
+        limits.unauthenticatedTimeDivisor = 5
+        limits.maxUnauthenticatedPause = .milliseconds(17)
         let start = NIODeadline.uptimeNanoseconds(0)
         var budget = TurnBudget(limits, now: start)
-        var (amongThree, amongMany): ([TimeAmount], [TimeAmount]) = ([], [])
+        var amongThree: [TimeAmount] = []
+        var amongMany: [TimeAmount] = []
         for _ in 0..<4 {
             budget.spend(.milliseconds(1))
             amongThree.append(budget.nextUnauthenticatedTurn(rivals: 2) - start)

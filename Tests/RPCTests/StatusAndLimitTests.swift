@@ -34,13 +34,23 @@ import Testing
     }
 
     @Test func everySettingReachesItsOwnLimit() {
-        var (limits, keepalive) = (ConnectionLimits(), KeepaliveLimits())
-        (limits.maximumConcurrentStreams, limits.streamWindowBytes, limits.connectionWindowBytes) = (1, 2, 3)
-        (limits.unreadBytes, limits.headerListBytes, limits.streamResetBurst) = (4, 5, 6)
-        (limits.streamResetsPerSecond, limits.controlFrameBurst, limits.controlFramesPerSecond) = (7, 8, 9)
-        (limits.handshakeTimeout, limits.requestTimeout) = (.milliseconds(1100), .milliseconds(2200))
-        (limits.idleTimeout, limits.drainTimeout) = (.milliseconds(3300), .milliseconds(4400))
-        (keepalive.minimumTime, keepalive.interval) = (.milliseconds(5500), .milliseconds(6600))
+        var limits = ConnectionLimits()
+        var keepalive = KeepaliveLimits()
+        limits.maxConcurrentStreams = 1
+        limits.streamWindowBytes = 2
+        limits.connectionWindowBytes = 3
+        limits.unreadBytes = 4
+        limits.headerListBytes = 5
+        limits.streamResetBurst = 6
+        limits.streamResetsPerSecond = 7
+        limits.controlFrameBurst = 8
+        limits.controlFramesPerSecond = 9
+        limits.handshakeTimeout = .milliseconds(1100)
+        limits.requestTimeout = .milliseconds(2200)
+        limits.idleTimeout = .milliseconds(3300)
+        limits.drainTimeout = .milliseconds(4400)
+        keepalive.minimumTime = .milliseconds(5500)
+        keepalive.interval = .milliseconds(6600)
         keepalive.timeout = .milliseconds(7700)
         let made = RPCServerConfiguration(limits, keepalive, requestBytes: 256 << 10, streamBufferBytes: 400)
 
@@ -59,18 +69,27 @@ import Testing
         // etcd allows 512 KiB more than the request, and Base64 needs a third more than that.
         #expect(made.maxReceiveMessageBytes == 768 << 10 && made.maxHTTPBodyBytes > 1 << 20)
 
-        (limits.idleTimeout, keepalive.interval) = (.zero, .zero)
+        limits.idleTimeout = .zero
+        keepalive.interval = .zero
         let never = RPCServerConfiguration(limits, keepalive)
         #expect(min(never.idleTimeout, never.keepaliveInterval) > .hours(24 * 300))
     }
 
     @Test func theCountersOfTwoLoopsAddUp() {
         var one = ServerStatistics(methodCount: 1)
-        (one.bytesIn, one.bytesOut, one.messageBytesIn, one.messageBytesOut) = (1, 2, 3, 4)
-        (one.connectionsAccepted, one.unknownMethods, one.connectionsOpen, one.streamsOpen) = (5, 6, 7, 8)
-        (one.started, one.handled, one.messagesReceived, one.messagesSent, one.rejections) = (
-            [9], [10], [11], [12], [13]
-        )
+        one.bytesIn = 1
+        one.bytesOut = 2
+        one.messageBytesIn = 3
+        one.messageBytesOut = 4
+        one.connectionsAccepted = 5
+        one.unknownMethods = 6
+        one.connectionsOpen = 7
+        one.streamsOpen = 8
+        one.started = [9]
+        one.handled = [10]
+        one.messagesReceived = [11]
+        one.messagesSent = [12]
+        one.rejections = [13]
         let method = MethodID(rawValue: 0)
         one.durations.observe(method, isOK: true, nanoseconds: 500_000_000)
         one.durations.observe(method, isOK: false, nanoseconds: 2_000_000_000)

@@ -11,11 +11,12 @@ import Testing
     /// An unauthenticated client has room for two calls.
     private func server() throws -> EmbeddedServer {
         let server = try EmbeddedServer {
-            ($0.unauthenticatedCallBytes, $0.unauthenticatedMessageBytes, $0.maxUnauthenticatedGzipBytes) = (
-                1000, 10, 100
-            )
-            ($0.assuredBytesPerUnauthenticatedClient, $0.maxBytesPerUnauthenticatedClient, $0.maxUnauthenticatedBytes) =
-                (100, 2500, 4000)
+            $0.unauthenticatedCallBytes = 1000
+            $0.unauthenticatedMessageBytes = 10
+            $0.maxUnauthenticatedGzipBytes = 100
+            $0.assuredBytesPerUnauthenticatedClient = 100
+            $0.maxBytesPerUnauthenticatedClient = 2500
+            $0.maxUnauthenticatedBytes = 4000
         }
         server.loop.loginPolicy = TokenIdentifier()
         return server
@@ -91,7 +92,10 @@ import Testing
     }
 
     @Test func theLimitsOfALoopSpareConnectionsThatUseLessThanAnEqualPart() throws {
-        let server = try EmbeddedServer { ($0.maxStreamsPerLoop, $0.maxPartialBytesPerLoop) = (2, 100) }
+        let server = try EmbeddedServer {
+            $0.maxStreamsPerLoop = 2
+            $0.maxPartialBytesPerLoop = 100
+        }
         try server.sendHello()
         // As if other connections had used up both limits.
         server.loop.statistics.streamsOpen += 2

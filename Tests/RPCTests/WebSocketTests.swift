@@ -123,7 +123,10 @@ import Testing
     }
 
     @Test func aSilentWebSocketIsPingedAndAnyByteCountsAsAPong() throws {
-        let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
+        let server = try EmbeddedServer {
+            $0.keepaliveInterval = .seconds(70)
+            $0.keepaliveTimeout = .seconds(30)
+        }
         let socket = try upgraded(server)
         for isAnswered in [true, false] {
             let due = socket.lastReadAt + .seconds(70)

@@ -168,7 +168,8 @@ import Testing
         let conf = ConfState(voters: [1, 2, 3, 4])
         for code in 0..<81 {
             let votes = [code % 3, code / 3 % 3, code / 9 % 3, code / 27 % 3]
-            let (yes, no) = (votes.count { $0 == 1 }, votes.count { $0 == 2 })
+            let yes = votes.count { $0 == 1 }
+            let no = votes.count { $0 == 2 }
             let expected: Quorum.Outcome = yes >= 3 ? .won : no >= 2 ? .lost : .pending
             let outcome = Quorum.outcome(conf) { id in
                 [nil, true, false][votes[Int(id) - 1]]

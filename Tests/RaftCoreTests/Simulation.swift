@@ -476,7 +476,8 @@ struct Simulation {
     private func checkLogMatching() throws {
         for (position, first) in hosts.enumerated() where first.isUp {
             for second in hosts[..<position] where second.isUp {
-                let (a, b) = (first.core.log, second.core.log)
+                let a = first.core.log
+                let b = second.core.log
                 var mustAgree = false
                 var index = min(a.lastIndex, b.lastIndex)
                 while index > max(a.snapshotIndex, b.snapshotIndex) {

@@ -87,14 +87,4 @@ import Testing
         #expect(try cluster.ticks { replica.lastIndex == last + 2 } == 11)
     }
 
-    @Test func onceTheClusterHasPluginsAnOlderReleaseIsRejected() throws {
-        let cluster = try activating(agreeing: [])
-        var old = try cluster.replica(3).peerInfo
-        old.newestCommand = Command.Kind.requirements
-        let effects = try cluster.effects(of: .receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 4)), at: 1)
-        let reasons = effects.handshakes.map { effect -> HandshakeRejection.Reason? in
-            if case .response(handshake: 4, let rejection) = effect { rejection?.reason } else { nil }
-        }
-        #expect(reasons == [.oldRelease])
-    }
 }

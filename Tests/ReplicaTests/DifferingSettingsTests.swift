@@ -13,7 +13,7 @@ import Testing
 
     @Test func theLeaderSettingBoundsTheLearnersEverywhere() throws {
         let cluster = Cluster()
-        cluster.configure = { $0.replica.maximumLearners = $0.memberID == 1 ? 2 : 1 }
+        cluster.configure = { $0.replica.maxLearners = $0.memberID == 1 ? 2 : 1 }
         try cluster.startAll()
         try cluster.elect(1)
         for id: NodeID in [11, 12, 13] {

@@ -48,7 +48,7 @@ private struct Meeting {
 
 extension [HandshakeEffect] {
     /// nil if the peer was accepted.
-    fileprivate var rejection: HandshakeRejection? {
+    var rejection: HandshakeRejection? {
         for case .response(_, let rejection) in self { return rejection }
         Issue.record("no verdict")
         return nil
@@ -108,74 +108,6 @@ extension [HandshakeEffect] {
         try meeting.cluster.start(3)
         #expect(try meeting.cluster.replica(3).peerInfo.incarnations == before.incarnations)
         #expect(try meeting.cluster.replica(3).peerInfo.incarnation == before.incarnation)
-    }
-
-    /// Members of earlier releases pass over commands that they do not know, and would differ for ever.
-    @Test func usersWaitUntilAllMembersKnowThem() throws {
-        let meeting = try Meeting()
-        let cluster = meeting.cluster
-        try cluster.forgetHistory()
-        try meeting.sendHelloToAll()
-        try cluster.elect(1)
-        var old = try cluster.replica(3).peerInfo
-        old.newestCommand = PeerInfo().newestCommand
-        for host in [1, 2] as [NodeID] {
-            try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: host)
-            #expect(try cluster.propose(Command.roleAdd("r"), by: host).rejection == .notCapable)
-        }
-        #expect(try cluster.put("a", by: 2).wasApplied)
-        // Member 3 is upgraded.
-        for host in [1, 2] as [NodeID] { #expect(try meeting.sendHello(host, by: 3).rejection == nil) }
-        #expect(try cluster.propose(Command.roleAdd("r"), by: 2).wasApplied)
-        // From now on nobody may return to the earlier release.
-        cluster.handshakes = []
-        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
-        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
-        #expect(try cluster.propose(Command.roleAdd("s"), by: 1).wasApplied)
-    }
-
-    /// The same holds for the requirements of plugins, but only for the commands that have them.
-    @Test func requirementsWaitUntilAllMembersKnowThem() throws {
-        let meeting = try Meeting()
-        let cluster = meeting.cluster
-        try cluster.forgetHistory()
-        try meeting.sendHelloToAll()
-        try cluster.elect(1)
-        var old = try cluster.replica(3).peerInfo
-        old.newestCommand = Command.Kind.authenticate.rawValue
-        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
-        let put = Command.encode(kind: .put, body: [0x0A, 1, 0x61])
-        let absent = Requirement([Condition(.absent, key: [0x61])])
-        let guarded = Command.requiring(Requirement.encode([absent]), for: put)
-        #expect(try cluster.propose(guarded, by: 1).rejection == .notCapable)
-        #expect(try meeting.sendHello(1, by: 3).rejection == nil)
-        #expect(try cluster.propose(guarded, by: 1).wasApplied)
-        cluster.handshakes = []
-        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
-        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
-    }
-
-    /// And for a set of plugins with an author, although the cluster has stored sets before.
-    @Test func theAuthorOfASetWaitsUntilAllMembersKnowIt() throws {
-        let meeting = try Meeting()
-        let cluster = meeting.cluster
-        try cluster.forgetHistory()
-        try meeting.sendHelloToAll()
-        try cluster.elect(1)
-        var old = try cluster.replica(3).peerInfo
-        old.newestCommand = Command.Kind.repairs
-        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
-        let digest = "sha256:" + String(repeating: "a", count: 64)
-        var set = PluginSetRecord(packages: [PluginPackageRecord(name: "p", version: "1", digest: digest)])
-        #expect(try cluster.propose(Command.pluginChunk([1], 0, of: 1, digest: digest), by: 1).wasApplied)
-        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).wasApplied)
-        set.author = "ann"
-        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).rejection == .notCapable)
-        #expect(try meeting.sendHello(1, by: 3).rejection == nil)
-        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).wasApplied)
-        cluster.handshakes = []
-        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
-        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
     }
 
     /// A member that is down does not stop the others from using what it knew when they last met.
@@ -311,8 +243,8 @@ extension [HandshakeEffect] {
         #expect(try meeting.sendHello(2, by: 3).rejection?.reason == .otherDirectory)
     }
 
-    /// Versions before 0.3 do not send an instance. During a rolling upgrade they are accepted and not recorded.
-    @Test func aPeerWithoutAnIncarnationIsLetIn() throws {
+    /// A table with such an entry could not be read after a restart.
+    @Test func aPeerWithoutAnIncarnationIsNotRecorded() throws {
         let meeting = try Meeting(wait: 1)
         try meeting.cluster.pass(ticks: 1)
         meeting.cluster.handshakes = []

@@ -23,7 +23,8 @@ import Testing
     }
 
     @Test func aMemberThatIsBehindHasTheSameHistory() {
-        let (behind, ahead) = (log([(2, 2)], end: 10), log([(2, 2), (11, 3), (40, 5)], end: 90))
+        let behind = log([(2, 2)], end: 10)
+        let ahead = log([(2, 2), (11, 3), (40, 5)], end: 90)
         #expect(behind.agrees(with: ahead) && ahead.agrees(with: behind))
         #expect(ahead.contains(behind) && !behind.contains(ahead))
     }
@@ -37,7 +38,8 @@ import Testing
     }
 
     @Test func twoLeadersOfOneTermAreTwoHistories() {
-        let (first, second) = (log([(2, 2), (11, 3)], end: 60), log([(2, 2), (11, 3)], end: 14, leader: 2))
+        let first = log([(2, 2), (11, 3)], end: 60)
+        let second = log([(2, 2), (11, 3)], end: 14, leader: 2)
         #expect(first.hasOtherEntries(than: second))
         #expect(first.isOlder(than: second) != second.isOlder(than: first))
     }
@@ -52,9 +54,12 @@ import Testing
     @Test func anEntryThatACrashLeftUnappliedMayHaveBeenAcknowledged() {
         var forced = log([(2, 2), (15, 3), (21, 4)], end: 90)
         forced.identity = forced.identity.forced(at: 20, id: 8, time: 50)
-        var (ahead, deposed) = (log([(2, 2), (15, 3)], end: 20), log([(2, 2)], end: 14))
-        (ahead.lastIndex, ahead.lastTerm) = (21, 3)
-        (deposed.lastIndex, deposed.lastTerm) = (30, 2)
+        var ahead = log([(2, 2), (15, 3)], end: 20)
+        var deposed = log([(2, 2)], end: 14)
+        ahead.lastIndex = 21
+        ahead.lastTerm = 3
+        deposed.lastIndex = 30
+        deposed.lastTerm = 2
         #expect(!forced.contains(ahead) && forced.contains(deposed))
     }
 
@@ -70,7 +75,7 @@ import Testing
         var summary = log([(2, 2), (11, 3)], end: 14)
         summary.identity = HistoryIdentity().forced(at: 3, id: .max, time: 9).restored(from: [4, 5])
         summary.identity.owesRevision = true
-        #expect(summary.encoded.withUnsafeBytes(HistorySummary.init(decoding:)) == summary)
+        #expect(summary.encoded.withUnsafeBytes { try? HistorySummary($0) } == summary)
     }
 
     @Test func ofTwoSidesWithLeadersExactlyOneLoses() {

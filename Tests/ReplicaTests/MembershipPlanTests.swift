@@ -27,8 +27,10 @@ func wantedMembers(_ size: Int) -> WantedMembers {
     }
 
     @Test func aMemberIsAddedOnlyIfAMajorityWantsIt() {
-        var (alone, agreed) = (plan(sizes: [5, 3, 3]), plan(sizes: [5, 5, 3]))
-        (alone.requests[3], agreed.requests[3]) = (request(3), request(3))
+        var alone = plan(sizes: [5, 3, 3])
+        var agreed = plan(sizes: [5, 5, 3])
+        alone.requests[3] = request(3)
+        agreed.requests[3] = request(3)
         #expect(alone.nextStep == nil)
         #expect(agreed.nextStep == .add(request(3)))
     }
@@ -75,17 +77,20 @@ func wantedMembers(_ size: Int) -> WantedMembers {
 
     @Test func theConfigurationOfAStoppingMemberDoesNotCount() {
         var plan = plan(sizes: [1, 3, 3])
-        (plan.members[1].isStopping, plan.members[2].isStopping) = (true, true)
+        plan.members[1].isStopping = true
+        plan.members[2].isStopping = true
         plan.members[2].isReachable = false
         #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
     }
 
     @Test func aVoterThatIsDownCountsAgainstAShrink() {
         var one = plan(sizes: [1, 3, 3])
-        (one.members[1].isStopping, one.members[2].isReachable) = (true, false)
+        one.members[1].isStopping = true
+        one.members[2].isReachable = false
         #expect(one.nextStep == nil)
         var two = plan(sizes: [2, 2, 5, 5, 5])
-        (two.members[3].isReachable, two.members[4].isReachable) = (false, false)
+        two.members[3].isReachable = false
+        two.members[4].isReachable = false
         #expect(two.nextStep == nil)
     }
 
@@ -93,7 +98,8 @@ func wantedMembers(_ size: Int) -> WantedMembers {
         var plan = plan(sizes: [2, 2, 2])
         plan.members[1].isVerified = false
         #expect(plan.nextStep == .verify)
-        (plan.members[1].isVerified, plan.members[2].isVerified) = (true, false)
+        plan.members[1].isVerified = true
+        plan.members[2].isVerified = false
         #expect(plan.nextStep == .remove(3, .unwanted(size: 2)))
         plan.doMembersDiffer = true
         #expect(plan.nextStep == nil)

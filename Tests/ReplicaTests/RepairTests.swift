@@ -81,7 +81,8 @@ import Testing
         let cluster = try cluster()
         try cluster.give(.damaged(.file("bad page")), to: 2)
         let replica = try cluster.replica(2)
-        let (index, term) = (replica.lastIndex + 1, replica.term)
+        let index = replica.lastIndex + 1
+        let term = replica.term
         let append = Message.AppendRequest(
             previousIndex: index - 1, previousTerm: term, commit: index,
             entries: [Entry(index: index, term: term, data: [])])
@@ -137,7 +138,8 @@ import Testing
         let cluster = try cluster { options in
             options.wal.segmentBytes = 4_096
             options.raft.maxEntryBytes = options.wal.maxEntryBytes
-            (options.replica.snapshotCount, options.replica.catchUpEntries) = (100, 3)
+            options.replica.snapshotCount = 100
+            options.replica.catchUpEntries = 3
         }
         for _ in 0..<150 { try cluster.put("b", by: 1) }
         try cluster.pass(ticks: 2)

@@ -100,7 +100,7 @@ import Testing
     @Test func changesOfMembersQueueUpToTheLimitAndAreMadeInOrder() throws {
         let cluster = try Cluster.led { options in
             options.replica.maxQueuedChanges = 2
-            options.replica.maximumLearners = 9
+            options.replica.maxLearners = 9
         }
         cluster.loseAppends()
         let asked = try (11...14).map { try cluster.change(.newLearner($0)) }
@@ -132,12 +132,12 @@ import Testing
         #expect(asked.map(\.wasApplied) == [true, true, true, true, true])
     }
 
-    @Test func aCommandThatAMemberMayNotKnowFailsAlone() throws {
+    @Test func aCommandAboveTheFeatureLevelFailsAlone() throws {
         let cluster = try Cluster.led()
-        let asked = try proposeTogether([putEntry(ofBytes: 10), Command.roleAdd("r")], cluster, at: 1)
+        let asked = try proposeTogether([putEntry(ofBytes: 10), Command.beginHistory(id: 1, time: 1)], cluster, at: 1)
         #expect(asked.map(\.wasApplied) == [true, false])
         #expect(asked.map(\.rejection) == [nil, .notCapable])
-        #expect(try cluster.replica(1).machine.auth.roles.isEmpty)
+        #expect(try cluster.replica(1).machine.history.id == 0)
     }
 
     @Test func aListHasOneToSixteenChanges() throws {

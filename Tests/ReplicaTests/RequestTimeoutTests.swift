@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test func whatTheLeaderCannotCommitTimesOutAndGetsNoSecondResponse() throws {
-        let cluster = try Cluster.led { $0.replica.maximumLearners = 2 }
+        let cluster = try Cluster.led { $0.replica.maxLearners = 2 }
         cluster.loseAppends()
         let asked = [
             try cluster.put("a", by: 1), try cluster.change(.newLearner(8)), try cluster.change(.newLearner(9)),

@@ -16,7 +16,8 @@ import Testing
         try cluster.startAll()
         try cluster.elect(1)
         cluster.passes = { !self.asksToCampaign($0) }
-        let (first, second) = (Asked(), Asked())
+        let first = Asked()
+        let second = Asked()
         try cluster.give(.transferLeadership(to: 2, first), to: 1)
         #expect(first.responses.isEmpty)
         try cluster.give(.transferLeadership(to: 3, second), to: 1)

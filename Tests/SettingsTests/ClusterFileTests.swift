@@ -87,7 +87,8 @@ import Testing
             listen = ["http://0.0.0.0:7"]
 
             """
-        let (one, two) = (try load(shared + file, ["--member=n1"]), try load(shared + file, ["--member=n2"]))
+        let one = try load(shared + file, ["--member=n1"])
+        let two = try load(shared + file, ["--member=n2"])
         #expect([one, two].map(\.configuration.member.dataDirectory) == ["/data/n1", "/d2"])
         #expect([one, two].flatMap(\.configuration.metrics.listen).map(\.port) == [9001, 9002])
         #expect([one, two].flatMap(\.configuration.clients.listen).map(\.port) == [7, 5])

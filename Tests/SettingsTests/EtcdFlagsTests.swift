@@ -180,7 +180,7 @@ import Testing
         #expect(loaded.warnings.count == 7)
         #expect(
             loaded.warnings[0] == "--auth-token-ttl: 999999999 is out of range, expected 1 to 31536000; using 31536000")
-        #expect(try loadEtcdFile("max-txn-ops: 2000000").configuration.limits.maximumTransactionOperations == 1_000_000)
+        #expect(try loadEtcdFile("max-txn-ops: 2000000").configuration.limits.maxTransactionOperations == 1_000_000)
     }
 
     @Test func moonraftsOwnNamesKeepTheirBounds() {
@@ -256,7 +256,7 @@ import Testing
             environment: ["ETCD_DATA_DIR": "/d", "MOONRAFT_LOG_LEVEL": "warn"])
         #expect(loaded.configuration.member.name == "a" && loaded.configuration.member.dataDirectory == "a.etcd")
         #expect(
-            loaded.configuration.limits.maximumTransactionOperations == 9 && loaded.configuration.log.level == .warn)
+            loaded.configuration.limits.maxTransactionOperations == 9 && loaded.configuration.log.level == .warn)
         #expect(
             loaded.warnings == ["ignored, since etcd's configuration file is given: --name, ETCD_DATA_DIR"])
         let variable = try LoadedConfiguration(

@@ -59,7 +59,7 @@ import Testing
         #expect(try flags("name: a\r\ndata-dir: d\r\nname: b\r\n'name': c") == ["data-dir=d", "name=c"])
         #expect(try flags(#"{"data-dir": "é", "name": "a", "name": "b"}"#) == ["data-dir=é", "name=b"])
         #expect(try flags("socket-options:\n  reuse-port: no\n  reuse-port: yes") == ["socket-reuse-port=true"])
-        let most = String(repeating: "name: a\n", count: YAMLDocument.maximumRepeatedKeys + 1)
+        let most = String(repeating: "name: a\n", count: YAMLDocument.maxRepeatedKeys + 1)
         #expect(problem(most) == nil)
         #expect(problem(most + "name: a") == "e:17:1: more than 16 keys are repeated")
     }

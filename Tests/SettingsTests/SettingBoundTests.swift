@@ -36,11 +36,12 @@ import Testing
         for setting in Setting.all {
             let (range, unit): (ClosedRange<Int>, String)
             switch setting.kind {
-            case .integer(let bounds), .size(let bounds), .quota(let bounds): (range, unit) = (bounds, "")
+            case .integer(let bounds), .size(let bounds), .quota(let bounds):
+                range = bounds
+                unit = ""
             case .duration(let bounds):
-                (range, unit) = (
-                    Int(bounds.lowerBound.wholeNanoseconds)...Int(bounds.upperBound.wholeNanoseconds), "ns"
-                )
+                range = Int(bounds.lowerBound.wholeNanoseconds)...Int(bounds.upperBound.wholeNanoseconds)
+                unit = "ns"
             default: continue
             }
             let numbers = [range.lowerBound - 1, range.lowerBound, range.upperBound, range.upperBound + 1]

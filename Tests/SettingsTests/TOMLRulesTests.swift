@@ -154,7 +154,7 @@ import Testing
     // MARK: - Bounds
 
     @Test func nestingAndSizeAreBounded() {
-        let most = TOMLDocument.maximumDepth
+        let most = TOMLDocument.maxDepth
         let tooDeep = "tables and arrays are nested more than \(most) deep"
         func nested(_ levels: Int) -> String {
             "a = " + String(repeating: "[", count: levels) + String(repeating: "]", count: levels)
@@ -165,7 +165,7 @@ import Testing
         #expect(
             reading("[a.b]\n" + String(repeating: "a.", count: most - 2) + "a = 1") == "2:\(2 * most - 3): \(tooDeep)")
         #expect(
-            reading(String(repeating: "#", count: TOMLDocument.maximumBytes + 1))
+            reading(String(repeating: "#", count: TOMLDocument.maxBytes + 1))
                 == "1:1: the file has 1048577 bytes; the most that is read is 1048576")
     }
 

@@ -47,7 +47,7 @@ import Testing
 
     @Test func theNumberOfAlarmsIsBounded() {
         var configuration = StateMachineConfiguration()
-        configuration.maximumAlarms = 2
+        configuration.maxAlarms = 2
         let machine = Machine(configuration)
         #expect(machine.alarm(.activate, .noSpace, member: 1).error == nil)
         #expect(machine.alarm(.activate, .noSpace, member: 2).error == nil)

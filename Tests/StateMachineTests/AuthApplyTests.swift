@@ -148,7 +148,8 @@ import Testing
     @Test func manyKeysOfAnotherUsersLeaseAreCheap() {
         let machine = machine()
         machine.apply(Command.leaseGrant(id: 1, ttlSeconds: 60, caller: machine.root))
-        let (user, clock) = (machine.caller("u"), ContinuousClock())
+        let user = machine.caller("u")
+        let clock = ContinuousClock()
         let elapsed = clock.measure {
             for number in 0..<5_000 { machine.put(Put("b\(number)", lease: 1), as: user) }
         }

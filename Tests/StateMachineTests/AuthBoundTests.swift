@@ -9,7 +9,8 @@ import Testing
     private let machine = Machine()
 
     @Test func aNameMayHaveFiveHundredElevenBytes() {
-        let (longest, tooLong) = (String(repeating: "n", count: 511), String(repeating: "ä", count: 256))
+        let longest = String(repeating: "n", count: 511)
+        let tooLong = String(repeating: "ä", count: 256)
         #expect(machine.apply(Command.userAdd(longest, passwordHash: "h")).error == nil)
         #expect(machine.apply(Command.roleAdd(longest)).error == nil)
         #expect(machine.apply(Command.userAdd(tooLong, passwordHash: "h")).error == .nameTooLong)

@@ -9,7 +9,8 @@ import Testing
     @Test(arguments: [1, 2, 3] as [UInt64])
     func aDryRunPredictsEachRejectionAndChangesNothing(seed: UInt64) {
         var commands = RandomCommands(seed: seed)
-        let (trying, plain) = (Machine(), Machine())
+        let trying = Machine()
+        let plain = Machine()
         var errors: Set<ApplyError?> = []
         for step in 0..<1500 {
             let entry = commands.command()

@@ -16,7 +16,7 @@ import Testing
         var step = ImportStep(action: action, source: 77, run: 5)
         change(&step)
         var body = ByteWriter()
-        step.encode(into: &body)
+        body.raw(step.proto.encoded)
         for element in list { body.message(field, element) }
         return (machine ?? self.machine).apply(Command.encode(kind: .importData, origin: .core, body: body.bytes))
     }
@@ -71,10 +71,12 @@ import Testing
         let asked = step(.ask, on: restarted) { $0.run = 9 }
         #expect(taken.body == [0x10, 4, 0x18, 2, 0x20, 77, 0x28, 3] && asked.body == taken.body)
         #expect(restarted.state.importing == ImportState(source: 77, run: 5, last: Revision(main: 4, sub: 2)))
-        #expect(restarted.state.newestCommand == 30)
 
         let gap = step(.records, on: restarted) { $0.previous = Revision(main: 4, sub: 3) }
-        let next = step(.records, on: restarted) { ($0.previous, $0.revision) = (Revision(main: 4, sub: 2), 4) }
+        let next = step(.records, on: restarted) {
+            $0.previous = Revision(main: 4, sub: 2)
+            $0.revision = 4
+        }
         #expect(gap.error == .importGap && next.body == taken.body)
     }
 

@@ -47,7 +47,7 @@ import Testing
         var step = ImportStep(action: action, source: source, run: 1)
         change(&step)
         var body = ByteWriter()
-        step.encode(into: &body)
+        body.raw(step.proto.encoded)
         for record in records {
             body.nested(3) {
                 $0.data(1, record.key)
@@ -140,7 +140,10 @@ import Testing
         account.string(1, "authUsers")
         account.string(2, "root")
         account.message(3, root.bytes)
-        let accounts = step(.accounts, accounts: [account.bytes]) { ($0.isFirst, $0.enablesAuth) = (true, true) }
+        let accounts = step(.accounts, accounts: [account.bytes]) {
+            $0.isFirst = true
+            $0.enablesAuth = true
+        }
         let result = machine.apply(accounts)
         #expect(result.effect == .usersImported)
         #expect(machine.state.auth.isEnabled)

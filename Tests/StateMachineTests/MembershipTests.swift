@@ -90,7 +90,7 @@ private func member(
 
     @Test func rejectionsAreEtcdsInEtcdsOrder() {
         var configuration = StateMachineConfiguration()
-        configuration.maximumMembers = 4
+        configuration.maxMembers = 4
         let machine = cluster(configuration)
         machine.change(.add(member(3, "http://c", isLearner: true)))
         let check: (MembershipChange) -> ApplyError? = machine.state.checkMembership

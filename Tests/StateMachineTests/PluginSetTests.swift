@@ -28,27 +28,24 @@ import Testing
 
     // MARK: Details
 
-    @Test func aSetWithoutDetailsNeedsNoNewerMember() {
+    @Test func aSetKeepsItsBytes() {
         let package = PluginPackageRecord(name: "a", version: "1", digest: "d")
         let entry = Command.pluginSet(PluginSetRecord(bindings: "x", packages: [package], created: 5), base: 0)
         #expect(Command.body(of: entry) == [10, 16, 18, 1, 120, 26, 9, 10, 1, 97, 18, 1, 49, 26, 1, 100, 32, 5])
-        #expect(Command.knowledge(for: entry) == Command.Kind.pluginSet.rawValue)
-        #expect(cluster().state.newestCommand == 0)
+
     }
 
     @Test(arguments: [("ann", "", ""), ("", "why", ""), ("", "", "next")])
-    func detailsAreStoredAndNeedMembersThatKnowThem(author: String, message: String, shadow: String) throws {
+    func detailsAreStored(author: String, message: String, shadow: String) throws {
         let machine = cluster()
         var packages = [PluginPackageRecord(name: "limit", version: "1", digest: Self.digest)]
         if !shadow.isEmpty { packages.append(.init(name: "limit", version: "2", digest: Self.other, shadow: shadow)) }
         let entry = Command.pluginSet(PluginSetRecord(packages: packages, author: author, message: message), base: 2)
-        #expect(Command.knowledge(for: entry) == Command.Kind.pluginSetDetails)
         #expect(machine.apply(entry).error == nil)
         machine.commit()
         let restarted = try machine.restarted().state
         let set = try #require(restarted.plugins.sets[3])
         #expect(set.author == author && set.message == message && set.packages == packages)
-        #expect(restarted.newestCommand == Command.Kind.pluginSetDetails)
         #expect(restarted.stateHash() == machine.state.stateHash())
     }
 
@@ -209,7 +206,7 @@ import Testing
         let machine = Machine()
         func fill(_ letter: Character) -> ApplyError? {
             let digest = "sha256:" + String(repeating: letter, count: 64)
-            let chunk = [UInt8](repeating: 7, count: PluginState.maximumChunkBytes)
+            let chunk = [UInt8](repeating: 7, count: PluginState.maxChunkBytes)
             for index in 0..<12 {
                 if let error = machine.apply(Command.pluginChunk(chunk, index, of: 12, digest: digest)).error {
                     return error
@@ -230,10 +227,10 @@ import Testing
     @Test func oldSetsAreDeletedExceptThoseInUse() {
         let machine = cluster()
         machine.activate(.set(1))
-        for _ in 0..<2 * PluginState.maximumSets { machine.push(Self.other) }
+        for _ in 0..<2 * PluginState.maxSets { machine.push(Self.other) }
         let numbers = machine.state.plugins.sortedSets.map(\.number)
-        #expect(numbers.count == PluginState.maximumSets)
-        #expect(numbers.first == 1 && numbers.last == UInt64(2 + 2 * PluginState.maximumSets))
+        #expect(numbers.count == PluginState.maxSets)
+        #expect(numbers.first == 1 && numbers.last == UInt64(2 + 2 * PluginState.maxSets))
     }
 
     // MARK: Storage
@@ -260,7 +257,7 @@ import Testing
     @Test func deletedPackagesLeaveNothingBehind() throws {
         let machine = cluster()
         machine.commit()
-        let chunk = [UInt8](repeating: 7, count: PluginState.maximumChunkBytes)
+        let chunk = [UInt8](repeating: 7, count: PluginState.maxChunkBytes)
         let unused = "sha256:" + String(repeating: "c", count: 64)
         for index in 0..<31 { machine.apply(Command.pluginChunk(chunk, index, of: 31, digest: unused)) }
         machine.commit()

@@ -122,7 +122,8 @@ import Testing
         machine.apply(Command.pluginConclude(7, absent: [1, 2]))
         for member in [2, 1, 2] as [UInt64] { machine.apply(Command.pluginVote(1, by: member)) }
         machine.put("a", "1")
-        (expected.agreed, expected.revision) = ([1, 2], 2)
+        expected.agreed = [1, 2]
+        expected.revision = 2
         #expect(machine.apply(Command.pluginConclude(1, absent: [])).effect == .pluginsDecided(expected))
         activate(.none)
         #expect(plugins.head == 2 && plugins.active == 0 && plugins.history == [0, 2])
@@ -137,7 +138,8 @@ import Testing
             ? Command.pluginConclude(1, absent: [1, 2], member: 2, rejection: reason + "y")
             : Command.pluginVote(1, by: 2, rejection: reason + "y")
         var expected = PluginActivation(id: 1, set: 1)
-        (expected.member, expected.reason) = (2, reason)
+        expected.member = 2
+        expected.reason = reason
         #expect(machine.apply(entry).effect == .pluginsDecided(expected))
         let restarted = try machine.restarted().state.plugins
         #expect(restarted.outcomes == [expected] && restarted.active == 0 && restarted.pending == nil)

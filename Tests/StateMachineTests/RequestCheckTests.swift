@@ -367,6 +367,7 @@ private func naiveOverlap(_ operations: [Operation]) -> (puts: Set<String>, dele
 }
 
 private func bytesPrecede(_ left: String, _ right: String, orEqual: Bool) -> Bool {
-    let (a, b) = (bytes(left), bytes(right))
+    let a = bytes(left)
+    let b = bytes(right)
     return a.lexicographicallyPrecedes(b) || (orEqual && a == b)
 }

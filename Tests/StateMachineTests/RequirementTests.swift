@@ -152,28 +152,14 @@ extension Condition {
 
     @Test func theResultNamesTheRequirementsThatFailed() {
         let machine = Machine()
-        let (no, yes) = (Condition(.present, "none"), Condition(.absent, "none"))
+        let no = Condition(.present, "none")
+        let yes = Condition(.absent, "none")
         let entry = Command.encode(kind: .put, body: Put("k", "v").message)
         let mixed = machine.apply(
             entry, requiring: Requirement([yes]), Requirement([no], isAdvisory: true), Requirement([yes, no]))
         #expect(mixed.error == nil && mixed.unmet == [1])
         let rejected = machine.apply(entry, requiring: Requirement([no], isAdvisory: true), Requirement([no]))
         #expect(rejected.error == .requirementNotMet && rejected.unmet == [0, 1])
-    }
-
-    @Test func membersThatDoNotKnowRequirementsStayOutForEver() throws {
-        let machine = Machine()
-        machine.put("k", "v")
-        #expect(machine.state.newestCommand == 0)
-        let before = machine.state.stateHash()
-        _ = machine.put("k", if: Condition(.present, "none"))
-        #expect(machine.state.newestCommand == Command.Kind.requirements)
-        #expect(machine.state.stateHash() != before)
-        #expect(try machine.restarted().state.newestCommand == Command.Kind.requirements)
-        let other = Machine()
-        try other.install(from: machine)
-        #expect(other.state.newestCommand == Command.Kind.requirements)
-        #expect(other.state.stateHash() == machine.state.stateHash())
     }
 
     @Test func damagedRequirementsGetResponses() {
@@ -201,7 +187,8 @@ extension Condition {
                 case 4, 5: Command.encode(kind: .put, body: commands.put().message)
                 default: Command.encode(kind: .txn, body: commands.txn().message)
                 }
-            let (key, end) = (bytes(commands.key()), bytes(commands.end()))
+            let key = bytes(commands.key())
+            let end = bytes(commands.end())
             let limit = Int64(commands.random.below(6))
             func condition(_ kind: Condition.Kind) -> Requirement {
                 Requirement([Condition(kind, key: key, rangeEnd: end, limit: limit)], isAdvisory: true)

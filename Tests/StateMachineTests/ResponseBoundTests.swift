@@ -9,7 +9,7 @@ import Testing
 
 @Test func transactionResponsesAreBounded() throws {
     var configuration = StateMachineConfiguration()
-    configuration.maximumResponseBytes = 64
+    configuration.maxResponseBytes = 64
     let machine = Machine(configuration)
     machine.put("a", String(repeating: "v", count: 100))
     var txn = ByteWriter()

@@ -22,8 +22,13 @@ import Testing
             absent == [
                 "finishedCompactRev", "forcedMembershipIndex", "history", "origin", "scheduledCompactRev", "termStarts",
             ])
-        (meta.appliedIndex, meta.appliedTerm, meta.confState, meta.forcedMembershipIndex) = (9, 2, [3], 4)
-        (meta.currentRevision, meta.scheduledCompactRevision, meta.finishedCompactRevision) = (7, 6, 0)
+        meta.appliedIndex = 9
+        meta.appliedTerm = 2
+        meta.confState = [3]
+        meta.forcedMembershipIndex = 4
+        meta.currentRevision = 7
+        meta.scheduledCompactRevision = 6
+        meta.finishedCompactRevision = 0
         meta.history = HistoryIdentity(.bootstrap).restored()
         meta.origin = 5
         var found = StoredMeta()

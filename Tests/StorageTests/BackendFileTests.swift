@@ -315,8 +315,8 @@ import Testing
         }
         let record = Data("the only record".utf8)
         try put(.key, Array(record))
-        let tight = try BackendCheck(backend, maximumGrowthBytes: 64 << 10)
-        let roomy = try BackendCheck(backend, maximumGrowthBytes: 16 << 20)
+        let tight = try BackendCheck(backend, maxGrowthBytes: 64 << 10)
+        let roomy = try BackendCheck(backend, maxGrowthBytes: 16 << 20)
         try put(.meta, [UInt8](repeating: 1, count: 1 << 20))
         #expect(backend.enforceReadLimits(now: 0).map(\.limit) == [.growth])
 

@@ -36,7 +36,8 @@ extension Backend {
 
 extension BackendTransaction {
     func mark(_ mark: String) throws(BackendError) {
-        let (key, value) = (Array("mark".utf8), Array(mark.utf8))
+        let key = Array("mark".utf8)
+        let value = Array(mark.utf8)
         try key.withUnsafeBufferPointer { key throws(BackendError) in
             try value.withUnsafeBufferPointer { value throws(BackendError) in
                 try put(.meta, key: UnsafeRawBufferPointer(key), value: UnsafeRawBufferPointer(value))

@@ -103,7 +103,8 @@ final class TemporaryDirectory {
     @Test(arguments: [0o700, 0o755, 0o777, 0o1777] as [mode_t])
     func theMembersDirectoryIsClosedInAnyVolume(mode: mode_t) throws {
         let temporary = TemporaryDirectory()
-        let (root, disk) = (temporary.path + "/data", PosixDisk())
+        let root = temporary.path + "/data"
+        let disk = PosixDisk()
         mkdir(root, 0o700)
         chmod(root, mode)
         try disk.protect(["member", "other"], in: root)

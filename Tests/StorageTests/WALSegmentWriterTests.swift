@@ -46,7 +46,8 @@ import Testing
     }
 
     @Test func theSameHoldsOnARealFileAndAfterItIsOpenedAgain() throws {
-        let (directory, disk) = (TemporaryDirectory(), PosixDisk())
+        let directory = TemporaryDirectory()
+        let disk = PosixDisk()
         let path = directory.path + "/segment"
         let first = try newFile(disk, path)
         for length in Self.lengths { try append(length, to: first) }
@@ -59,7 +60,8 @@ import Testing
     }
 
     @Test func bypassingTheCacheSetsTheFlagExactlyIfItSucceeds() throws {
-        let (directory, disk) = (TemporaryDirectory(), PosixDisk())
+        let directory = TemporaryDirectory()
+        let disk = PosixDisk()
         let file = try disk.open(directory.path + "/file", .createNew)
         let before = fcntl(file.descriptor, F_GETFL)
         let isDirect = disk.bypassCache(file)

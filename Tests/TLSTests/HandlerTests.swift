@@ -14,7 +14,7 @@ import Testing
     @Test(arguments: TLSContext.Version.allCases)
     func callsPass(version: TLSContext.Version) throws {
         var options = authority.serverOptions()
-        options.maximumVersion = version
+        options.maxVersion = version
         let server = try TestServer(options)
         let client = try server.client(authority.clientOptions())
         #expect(server.say("hello", client) == "-:hello")

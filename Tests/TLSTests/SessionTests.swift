@@ -8,7 +8,7 @@ import Testing
 
     private func openPair(_ version: TLSContext.Version = .tls13) throws -> SessionPair {
         var options = authority.serverOptions()
-        options.maximumVersion = version
+        options.maxVersion = version
         let pair = try SessionPair(authority.clientOptions(), options)
         #expect(pair.handshake().isComplete)
         return pair

@@ -11,8 +11,9 @@ import Testing
     private func peer(
         client version: TLSContext.Version, _ change: (inout TLSContext.Options) throws -> Void
     ) throws -> TLSPeer? {
-        var (client, server) = (authority.clientOptions(), authority.serverOptions())
-        client.maximumVersion = version
+        var client = authority.clientOptions()
+        var server = authority.serverOptions()
+        client.maxVersion = version
         try change(&server)
         let pair = try SessionPair(client, server)
         return pair.handshake().isComplete ? pair.server.peer : nil
@@ -40,7 +41,8 @@ import Testing
 
     @Test func theFileWithTheErrorIsNamedAndAnEmptyOneIsAnError() throws {
         var files = TLSFiles()
-        (files.certificate, files.key) = (authority.directory + "/server.pem", authority.directory + "/server.key")
+        files.certificate = authority.directory + "/server.pem"
+        files.key = authority.directory + "/server.key"
         files.authorities = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString).pem"
         defer { try? FileManager.default.removeItem(atPath: files.authorities) }
         for text in ["", "nothing"] {
@@ -104,7 +106,8 @@ import Testing
     }
 
     @Test func aCipherSuiteOfVersion13MayBeNamedBesideAnOlderOne() throws {
-        let (old, new) = ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", "TLS_CHACHA20_POLY1305_SHA256")
+        let old = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305"
+        let new = "TLS_CHACHA20_POLY1305_SHA256"
         for version in TLSContext.Version.allCases {
             let cipher = try #require(try peer(client: version) { $0.ciphers = try TLSCiphers(names: [old, new]) })
                 .cipher

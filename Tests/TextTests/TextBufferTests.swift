@@ -15,9 +15,8 @@ import Testing
             let alone = json([byte]).dropFirst().dropLast()
             #expect((alone.count > 1) == (byte < 0x20 || [0x22, 0x5C, 0x7F].contains(byte)))
             for place in 0..<18 {
-                let (before, after) = (
-                    [UInt8](repeating: 0x61, count: place), [UInt8](repeating: 0xC3, count: 17 - place)
-                )
+                let before = [UInt8](repeating: 0x61, count: place)
+                let after = [UInt8](repeating: 0xC3, count: 17 - place)
                 var expected: [UInt8] = [0x22]
                 for part in [before, Array(alone), after, [0x22]] { expected += part }
                 #expect(json(before + [byte] + after) == expected, "byte \(byte) at \(place)")

@@ -2,6 +2,7 @@
 
 import itertools
 import re
+import os
 import shutil
 import signal
 
@@ -46,6 +47,18 @@ def pytest_collection_modifyitems(items):
                 item.add_marker(pytest.mark.skip(reason=reason))
             else:
                 item.add_marker(pytest.mark.xfail(reason=reason, strict=True))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item, call):
+    """With E2E_STRICT, as in CI, a skip is a failure unless the test cannot apply. So a missing program hides no test."""
+    report = yield
+    if report.skipped and os.environ.get("E2E_STRICT") and not hasattr(report, "wasxfail"):
+        reason = report.longrepr[2]
+        if harness.NOT_APPLICABLE not in reason:
+            report.outcome = "failed"
+            report.longrepr = "this test must run here, but: %s" % reason
+    return report
 
 
 _kept = set()

@@ -24,7 +24,7 @@ func commandHarnesses() -> [Harness] {
         Harness("log", seeds: logs.map(joined) + everyKind) { input in
             let machine = Machine()
             for entry in parts(input) {
-                _ = (Command.knowledge(for: entry), Command.bodySize(of: entry), Command.tagBytes(of: entry))
+                _ = (Command.bodySize(of: entry), Command.tagBytes(of: entry))
                 machine.apply(entry)
             }
             do { _ = try machine.restarted() } catch { fatalError("the member cannot start again: \(error)") }

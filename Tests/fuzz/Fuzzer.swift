@@ -10,7 +10,9 @@ struct Harness {
     let run: ([UInt8]) throws -> Void
 
     init(_ name: String, seeds: [[UInt8]], run: @escaping ([UInt8]) throws -> Void) {
-        (self.name, self.seeds, self.run) = (name, seeds, run)
+        self.name = name
+        self.seeds = seeds
+        self.run = run
     }
 
     init(_ name: String, texts: [String], run: @escaping (String) throws -> Void) {
@@ -42,7 +44,8 @@ struct Harness {
         if arguments[2].hasSuffix("/") { try writeSeeds(to: arguments[2]) }
         var options = ([arguments[0]] + arguments[2...]).map { strdup($0) } + [nil]
         options.withUnsafeMutableBufferPointer { options in
-            var (count, start) = (Int32(options.count - 1), options.baseAddress)
+            var count = Int32(options.count - 1)
+            var start = options.baseAddress
             exit(runDriver(&count, &start) { Fuzzer.run(UnsafeBufferPointer(start: $0, count: $1)) })
         }
     }

@@ -26,7 +26,7 @@ func messageHarnesses() throws -> [Harness] {
     let txn = UInt8(try accepted(routes.firstIndex { $0.method == .txn }))
     let identity = PeerIdentity(
         clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3", lowestVersion: "1.0.0",
-        pluginDigest: "d", plugins: ["p"])
+        plugins: ["p"])
     var frames = ByteBuffer()
     frames.writeFrame(.ping, Array(1...8))
     let state = ConfState(voters: [1, 2], votersOutgoing: [3], learners: [4], learnersNext: [3], autoLeave: true)
@@ -79,7 +79,7 @@ func messageHarnesses() throws -> [Harness] {
             let again = encoded.withUnsafeBytes { try? PeerMessage(decoding: $0).encoded() }
             precondition(again == encoded, "a message changes on its way")
         },
-        Harness("membership", seeds: [state.encoded()]) { input in
+        Harness("membership", seeds: [state.encoded]) { input in
             _ = (ChangeList(decoding: input), EntryTag(command: input))
             try accepted(ConfState(stored: input))
         },

@@ -44,12 +44,12 @@ func storageHarnesses() throws -> [Harness] {
             _ = try DurableState(AtomicFile(directory: $0, name: "state")).increment([0x61], by: 1)
         },
         try fileHarness("spool") { directory in
-            let spool = try SpoolBacklog(directory: directory, maximumBytes: 1 << 20)
+            let spool = try SpoolBacklog(directory: directory, maxBytes: 1 << 20)
             try bytes("{}\n{}\n{}\n").withUnsafeBytes { try spool.append($0, count: 3) }
             _ = spool.drop(try accepted(try spool.first(1, bytes: 100)))
             spool.save()
         } read: { directory in
-            let spool = try SpoolBacklog(directory: directory, maximumBytes: 1 << 20)
+            let spool = try SpoolBacklog(directory: directory, maxBytes: 1 << 20)
             _ = try spool.countLines()
             _ = spool.drop(try accepted(try spool.first(2, bytes: 100)))
         },

@@ -32,7 +32,8 @@ func textHarnesses() throws -> [Harness] {
         ) {
             input in
             var options = JWTOptions()
-            (options.audience, options.maximumAge) = ("a", 60)
+            options.audience = "a"
+            options.maxAge = 60
             _ = try? keys.verify(input, options, now: 2)
             // With a valid signature, so the claims are read.
             let signed = bytes(parts(input, count: 2).map(Base64URL.encode).joined(separator: "."))
@@ -60,7 +61,7 @@ func textHarnesses() throws -> [Harness] {
             _ = try TxnText.compare(input)
         },
         Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) { input in
-            let connection = HTTPClientConnection(maximumResponseBytes: 4096, collectsBody: true)
+            let connection = HTTPClientConnection(maxResponseBytes: 4096, collectsBody: true)
             let channel = EmbeddedChannel(handlers: connection.makeHandlers())
             var result: Result<HTTPClientConnection.Response, any Error>?
             connection.send(HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")) { result = $0 }
@@ -89,14 +90,18 @@ private func auditHarness() throws -> Harness {
         file.add("\n")
     }
     var queries = [AuditQuery](repeating: AuditQuery(), count: 6)
-    (queries[0].user, queries[0].since, queries[1].prefix) = ("alice", "2023", Array("/a".utf8))
-    (queries[2].plugin, queries[3].isRejected) = ("p", true)
-    (queries[4].isWrite, queries[5].revisions) = (true, [7])
+    queries[0].user = "alice"
+    queries[0].since = "2023"
+    queries[1].prefix = Array("/a".utf8)
+    queries[2].plugin = "p"
+    queries[3].isRejected = true
+    queries[4].isWrite = true
+    queries[5].revisions = [7]
     return Harness("audit file", seeds: [file.copy]) { input in
         try write(input, to: path)
         for search in queries.map(AuditSearch.init) {
             try? search.search([path]) { _ in }
-            _ = try? search.newest(in: path, maximumLines: 2, maximumBytes: 4096) { false }
+            _ = try? search.newest(in: path, maxLines: 2, maxBytes: 4096) { false }
         }
         let lines = input.split(separator: 0x0A).map(Array.init)
         for row in AuditView.rows(lines) { _ = (AuditView.line(row), AuditView.details(row)) }

@@ -13,18 +13,25 @@ function M.init(conf)
       checkpoint = conf.checkpoint,
     }
   end
-  local remote = {
-    timeout = conf.timeout, give_up = conf.give_up, max_bytes = conf.max_waiting, ca = conf.ca,
-    certificate = conf.certificate, key = conf.key,
-  }
-  local function open(options)
-    for name, value in pairs(remote) do options[name] = value end
+  local function open(options, uses_tls)
+    options.timeout, options.give_up, options.max_bytes = conf.timeout, conf.give_up, conf.max_waiting
+    if uses_tls then options.ca, options.certificate, options.key = conf.ca, conf.certificate, conf.key end
     sinks[#sinks + 1] = sink.open(options)
   end
-  if conf.url then
-    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
+  local function webhook()
+    return { url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
   end
-  if conf.syslog then open{ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message } end
+  -- The TLS settings are for the receivers that use TLS. If neither does, sink.open reports the mistake.
+  local syslog_has_tls = conf.syslog and conf.syslog:find("^tls://")
+  if conf.url and not syslog_has_tls then
+    open(webhook(), true)
+  elseif conf.url and not pcall(open, webhook(), true) then
+    -- The URL is a secret, so only sink.open knows its scheme.
+    open(webhook(), false)
+  end
+  if conf.syslog then
+    open({ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message }, syslog_has_tls or not conf.url)
+  end
   if #sinks == 0 then return false, "set path, url or syslog" end
   for _, out in ipairs(sinks) do
     out:records{

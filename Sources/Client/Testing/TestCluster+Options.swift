@@ -71,7 +71,8 @@ extension TestCluster {
         public var isInstalled: Bool { (try? path()) != nil }
 
         func path() throws -> String {
-            let (environment, variable) = (ProcessInfo.processInfo.environment, "\(name.uppercased())_BIN")
+            let environment = ProcessInfo.processInfo.environment
+            let variable = "\(name.uppercased())_BIN"
             let named = givenPath ?? environment[variable].flatMap { $0.isEmpty ? nil : $0 }
             let beside = CommandLine.arguments.prefix(1).map { URL(filePath: $0).deletingLastPathComponent().path }
             let folders = beside + (environment["PATH"] ?? "").split(separator: ":").map(String.init)

@@ -22,7 +22,7 @@ public final class TestCluster: Sendable {
     /// How long members have to start and to elect a leader.
     static let startTimeout = Duration.seconds(60)
     /// How often a cluster is created anew because another process has taken one of its ports.
-    private static let maximumAttempts = 3
+    private static let maxAttempts = 3
 
     /// They are named `m0`, `m1` and so on.
     public let members: [TestMember]
@@ -74,7 +74,7 @@ public final class TestCluster: Sendable {
                 return cluster
             } catch {
                 await cluster.remove()
-                guard "\(error)".lowercased().contains("already in use"), attempt < maximumAttempts else { throw error }
+                guard "\(error)".lowercased().contains("already in use"), attempt < maxAttempts else { throw error }
                 attempt += 1
             }
         }

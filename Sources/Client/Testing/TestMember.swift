@@ -59,11 +59,13 @@ public final class TestMember: Sendable {
         self.endpoint = endpoint
         self.peerURL = peerURL
         self.command = command
-        (dataDirectory, logPath) = ("\(directory)/\(name)", "\(directory)/\(name).log")
+        dataDirectory = "\(directory)/\(name)"
+        logPath = "\(directory)/\(name).log"
         var configuration = ClientConfiguration(
             endpoints: [endpoint], credentials: options.credentials, tls: options.tls)
         client = try MoonraftClient(configuration: configuration)
-        (configuration.requestTimeout, configuration.waitsForConnection) = (.seconds(2), false)
+        configuration.requestTimeout = .seconds(2)
+        configuration.waitsForConnection = false
         probe = try MoonraftClient(configuration: configuration)
     }
 

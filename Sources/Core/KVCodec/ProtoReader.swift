@@ -36,7 +36,7 @@
 }
 
 /// Deepest nesting of unknown groups that is skipped. It limits the decoder's stack.
-let maximumGroupNesting = 64
+let maxGroupNesting = 64
 
 /// Reads one encoded message. The returned slices point into the input and must not outlive it.
 @usableFromInline package struct ProtoReader {
@@ -126,7 +126,7 @@ let maximumGroupNesting = 64
 
     /// Skips the fields of a group up to its end tag.
     @usableFromInline mutating func skipGroup(_ group: ProtoTag, depth: Int) throws(DecodeError) {
-        if depth > maximumGroupNesting { throw .nestingTooDeep }
+        if depth > maxGroupNesting { throw .nestingTooDeep }
         while let tag = try next() {
             switch tag.wireType {
             case 3: try skipGroup(tag, depth: depth &+ 1)

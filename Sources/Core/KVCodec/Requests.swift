@@ -3,7 +3,7 @@
 
 /// Deepest nesting of transactions that is decoded. etcd limits the number of operations, not the depth. This limit
 /// protects the decoder's stack.
-package let maximumTxnNesting = 64
+package let maxTxnNesting = 64
 
 /// `RangeRequest.SortOrder`. A raw number, so that validation sees unknown values.
 package enum SortOrder { package static let none: Int32 = 0, ascend: Int32 = 1, descend: Int32 = 2 }
@@ -201,7 +201,7 @@ package struct TxnRequestView {
     package init() {}
 
     package init(_ bytes: UnsafeRawBufferPointer, depth: Int = 0) throws(DecodeError) {
-        if depth > maximumTxnNesting { throw .nestingTooDeep }
+        if depth > maxTxnNesting { throw .nestingTooDeep }
         var reader = ProtoReader(bytes)
         while let tag = try reader.next() {
             switch tag.field {

@@ -23,22 +23,28 @@ struct CompactionState {
     /// The last revision whose physical compaction is complete.
     var finished: Int64 = -1
 
-    init(finished: Int64 = -1) { (self.finished, scanned) = (finished, finished) }
+    init(finished: Int64 = -1) {
+        self.finished = finished
+        scanned = finished
+    }
 
     /// Takes the oldest obsolete records. A run of neighbours shares its pages, so the limit counts runs.
-    mutating func takeObsolete(maximumRuns: Int) -> [Revision] {
+    mutating func takeObsolete(maxRuns: Int) -> [Revision] {
         var taken: [Revision] = []
         var runs = 0
         var previous: RevisionKey?
-        while let next = obsolete.min, taken.count / Self.recordsPerRun < maximumRuns {
+        while let next = obsolete.min, taken.count / Self.recordsPerRun < maxRuns {
             let key = RevisionKey(main: next.main, sub: next.sub)
             if previous.map(key.follows) != true { runs += 1 }
             previous = key
-            if runs > maximumRuns { break }
+            if runs > maxRuns { break }
             taken.append(obsolete.removeMin())
         }
         // A heap keeps its memory.
-        if obsolete.isEmpty { (obsolete, isDeleting) = (Heap(), false) }
+        if obsolete.isEmpty {
+            obsolete = Heap()
+            isDeleting = false
+        }
         return taken
     }
 }

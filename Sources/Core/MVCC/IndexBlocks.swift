@@ -32,19 +32,22 @@ extension KeyIndex {
         while let leaf = next {
             for position in 0..<leaf.count {
                 let newest = leaf.entry(position)
-                var (shared, tail) = (leaf.shared(position), leaf.tail(position))
+                var shared = leaf.shared(position)
+                var tail = leaf.tail(position)
                 for age in 0...newest.older.count {
                     let room = tail.count + Self.itemOverhead
                     if cursor.pointer - block + room > blockBytes { try flush() }
                     if room > capacity {
                         block.deallocate()
-                        (block, capacity) = (.allocate(byteCount: room, alignment: 1), room)
+                        block = .allocate(byteCount: room, alignment: 1)
+                        capacity = room
                         cursor = RawCursor(block)
                     }
                     let entry =
                         age < newest.older.count ? KeyEntry(newest.older[age], keyLength: shared + tail.count) : newest
                     cursor.item(shared, tail, entry)
-                    (shared, tail) = (shared + tail.count, tail.after(tail.count))
+                    shared = shared + tail.count
+                    tail = tail.after(tail.count)
                 }
             }
             next = leaf.next

@@ -10,12 +10,12 @@ struct IndexChunks: ~Copyable {
 
     private var chunks: [UnsafeMutableRawPointer] = []
     private var nextSize = firstSize
-    private let maximumSize: Int
+    private let maxSize: Int
     /// Bytes allocated from the system.
     private(set) var reservedBytes = 0
 
-    init(maximumSize: Int) {
-        self.maximumSize = max(Self.firstSize, maximumSize)
+    init(maxSize: Int) {
+        self.maxSize = max(Self.firstSize, maxSize)
     }
 
     deinit {
@@ -25,7 +25,7 @@ struct IndexChunks: ~Copyable {
     /// Allocates a chunk. Large chunks are aligned to a huge page.
     mutating func make() -> (start: UnsafeMutableRawPointer, size: Int) {
         let size = nextSize
-        nextSize = min(maximumSize, nextSize &* 2)
+        nextSize = min(maxSize, nextSize &* 2)
         var chunk: UnsafeMutableRawPointer?
         let isHuge = size % Self.hugePage == 0
         let status = posix_memalign(&chunk, isHuge ? Self.hugePage : 4_096, size)

@@ -15,7 +15,7 @@ import Glibc
 /// A view of a node. A leaf has only `count` and `isLeaf` in common with an inner node; `IndexLeaf` shows the rest.
 struct IndexNode: Equatable {
     static let capacity = 64
-    static let maximumPrefix = 120
+    static let maxPrefix = 120
     static let innerSize = 2688
     private static let prefixOffset = 8
     private static let headsOffset = 128
@@ -193,7 +193,7 @@ struct IndexNode: Equatable {
     /// Sets the longest prefix that all current keys share, and recomputes the heads if it has grown.
     func growPrefix() {
         if count < 3 { return }
-        let length = min(Self.maximumPrefix, key(1).commonPrefix(key(count &- 1)))
+        let length = min(Self.maxPrefix, key(1).commonPrefix(key(count &- 1)))
         if length == prefixLength { return }
         if let base = key(1).baseAddress { prefix.copyMemory(from: base, byteCount: length) }
         prefixLength = length

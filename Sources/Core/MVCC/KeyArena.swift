@@ -25,7 +25,7 @@ struct KeyArena: ~Copyable {
     private(set) var largeBlocks = 0
 
     init(chunkBytes: Int) {
-        chunks = IndexChunks(maximumSize: chunkBytes)
+        chunks = IndexChunks(maxSize: chunkBytes)
         free = .allocate(capacity: Self.classCount)
         free.initialize(repeating: nil, count: Self.classCount)
         next = UnsafeMutableRawPointer(free)

@@ -8,7 +8,7 @@
 struct KeyEntry {
     /// Numbers are read and written as whole words, so this many bytes must exist after an encoded entry.
     static let padding = 8
-    static let maximumEncodedSize = 4 + 8 * 8
+    static let maxEncodedSize = 4 + 8 * 8
 
     var modMain: Int64
     var modSub: UInt32
@@ -90,7 +90,7 @@ struct KeyEntry {
 
     /// Calls `body` with the encoded entry.
     @inline(__always) func withEncoded(_ body: (UnsafeRawBufferPointer) -> Void) {
-        withUnsafeTemporaryAllocation(byteCount: Self.maximumEncodedSize, alignment: 8) { buffer in
+        withUnsafeTemporaryAllocation(byteCount: Self.maxEncodedSize, alignment: 8) { buffer in
             var lengths: UInt32 = 0
             var shift: UInt32 = 0
             var size = 4

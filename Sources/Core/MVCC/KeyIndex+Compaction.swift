@@ -10,11 +10,11 @@ extension KeyIndex {
     /// For each key it keeps all versions after `revision`, and the newest one up to `revision` unless that is a
     /// tombstone. A tombstone at exactly `revision` is kept, because a watch that starts there must still see the
     /// delete (etcd issues 18089 and 19179). Appends the removed revisions to `removed`, oldest first for each key.
-    /// Skips up to `maximumLeaves` leaves that have nothing to remove.
+    /// Skips up to `maxLeaves` leaves that have nothing to remove.
     ///
     /// - Returns: the number of versions and leaves examined, and the key at which to continue.
     func compactLeaf(
-        at key: [UInt8], revision: Int64, maximumLeaves: Int = .max, removed: inout [Revision]
+        at key: [UInt8], revision: Int64, maxLeaves: Int = .max, removed: inout [Revision]
     ) -> (visited: Int, next: [UInt8]?) {
         let leaf = key.withUnsafeBytes { locate($0).place.leaf }
         var visited = leaf.dirty.nonzeroBitCount
@@ -41,7 +41,7 @@ extension KeyIndex {
         }
         var next = budget > 0 ? leaf.next : leaf
         var passed = 0
-        while let candidate = next, candidate.dirty == 0, passed < maximumLeaves {
+        while let candidate = next, candidate.dirty == 0, passed < maxLeaves {
             passed &+= 1
             next = candidate.next
         }

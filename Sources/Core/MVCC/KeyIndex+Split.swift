@@ -74,7 +74,7 @@ extension KeyIndex {
             right = newNode
             level &-= 1
         }
-        precondition(depth &+ 1 < Self.maximumDepth, "index depth \(depth)")
+        precondition(depth &+ 1 < Self.maxDepth, "index depth \(depth)")
         let oldRoot = root
         root = nodes.make(isLeaf: false)
         insert(nil, oldRoot, leftTotal, into: root, at: 0)

@@ -6,7 +6,7 @@ extension KeyIndex {
     /// - Parameters:
     ///   - after: where an earlier walk paused. Only greater keys are visited.
     ///   - isCurrent: whether `revision` is the newest one. The live bits are then sufficient.
-    ///   - maximumEntries: pause after examining this many entries.
+    ///   - maxEntries: pause after examining this many entries.
     ///   - expected: about how many entries the body will use before it pauses.
     ///   - upcoming: gets the total record size of the next entries before they are visited; only when
     ///     `isCurrent`.
@@ -16,7 +16,7 @@ extension KeyIndex {
     @inline(__always)
     func walk(
         _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer, after: [UInt8]?,
-        revision: Int64, isCurrent: Bool, maximumEntries: Int, expected: Int = 0,
+        revision: Int64, isCurrent: Bool, maxEntries: Int, expected: Int = 0,
         upcoming: (Int) -> Void = { _ in }, _ body: (LeafPlace, Revision) -> Bool
     ) -> LeafPlace? {
         if rangeEnd.isEmpty {
@@ -36,8 +36,8 @@ extension KeyIndex {
         } else {
             place = lowerBound(key).place
         }
-        var budget = maximumEntries
-        var expected = isCurrent ? min(expected, maximumEntries) : 0
+        var budget = maxEntries
+        var expected = isCurrent ? min(expected, maxEntries) : 0
         while true {
             let leaf = place.leaf
             let count = leaf.count

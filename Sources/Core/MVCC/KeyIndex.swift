@@ -12,7 +12,7 @@ import MoonraftKVCodec
 
 /// The ordered index of all keys.
 final class KeyIndex {
-    static let maximumDepth = 16
+    static let maxDepth = 16
     /// Two neighbouring leaves are merged if they have at most this many entries in total.
     static let joinLimit = 48
 
@@ -40,10 +40,10 @@ final class KeyIndex {
         arena = KeyArena(chunkBytes: chunkBytes)
         nodes = NodePool(chunkBytes: chunkBytes)
         root = nodes.make(isLeaf: true)
-        pathNodes = .allocate(capacity: Self.maximumDepth)
-        pathNodes.initialize(repeating: root, count: Self.maximumDepth)
-        pathChildren = .allocate(capacity: Self.maximumDepth)
-        pathChildren.initialize(repeating: 0, count: Self.maximumDepth)
+        pathNodes = .allocate(capacity: Self.maxDepth)
+        pathNodes.initialize(repeating: root, count: Self.maxDepth)
+        pathChildren = .allocate(capacity: Self.maxDepth)
+        pathChildren.initialize(repeating: 0, count: Self.maxDepth)
     }
 
     deinit {

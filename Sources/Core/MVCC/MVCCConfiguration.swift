@@ -8,7 +8,7 @@ package struct MVCCConfiguration: Sendable {
     package var obsoleteRecords = 2_000_000
     /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.
     package var recordChunkBytes = 16 << 10
-    package var maximumRecordChunkBytes = 256 << 10
+    package var maxRecordChunkBytes = 256 << 10
     /// Memory for recent records that are already committed to the backend. 0 keeps none.
     package var recentRecordBytes = 8 << 20
     /// Largest chunk of index memory. Use a multiple of the huge page size for large stores.

@@ -49,7 +49,7 @@ extension MVCCStore {
         guard let target = compaction.target else { return nil }
         if compactionScans { writing { scanIndex(for: target, maxKeys: maxKeys) } }
         guard compaction.isDeleting else { return [] }
-        let deleted = compaction.takeObsolete(maximumRuns: maxKeys)
+        let deleted = compaction.takeObsolete(maxRuns: maxKeys)
         if compaction.scanned == target && compaction.obsolete.isEmpty {
             compaction = CompactionState(finished: target)
         }
@@ -65,7 +65,7 @@ extension MVCCStore {
         var visited = 0
         while let key = cursor, visited < maxKeys {
             let (seen, next) = index.compactLeaf(
-                at: key, revision: revision, maximumLeaves: maxKeys &- visited, removed: &removed)
+                at: key, revision: revision, maxLeaves: maxKeys &- visited, removed: &removed)
             visited &+= max(1, seen)
             cursor = next
         }

@@ -60,7 +60,7 @@ struct HashRead {
             let paused = all.withUnsafeBytes { everything in
                 store.index.walk(
                     UnsafeRawBufferPointer(start: nil, count: 0), everything, after: countAfter,
-                    revision: revision, isCurrent: false, maximumEntries: chunk
+                    revision: revision, isCurrent: false, maxEntries: chunk
                 ) { _, _ in
                     hasLiveKeys = true
                     return false

@@ -45,7 +45,8 @@ extension MVCCStore {
     private func measureChunk(
         _ start: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer, _ tree: inout UsageTree
     ) -> [UInt8]? {
-        let (isOpen, compacted) = (KeyRange.isOpenEnd(end), compactRevision)
+        let isOpen = KeyRange.isOpenEnd(end)
+        let compacted = compactRevision
         if !isOpen && KeyRange.compare(end, start) <= 0 { return nil }
         var place = index.lowerBound(start).place
         var budget = configuration.rangeChunkKeys

@@ -44,7 +44,7 @@ extension MVCCStore {
     package func range(
         _ query: RangeQuery, reader: RecordReader, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult {
-        guard let result = try range(query, maximumChunks: .max, reader: reader, into: &writer) else {
+        guard let result = try range(query, maxChunks: .max, reader: reader, into: &writer) else {
             preconditionFailure("an unbounded range did not finish")
         }
         return result
@@ -52,9 +52,9 @@ extension MVCCStore {
 
     /// The same for a thread that has little time.
     ///
-    /// - Returns: nil if the range needs more than `maximumChunks` holds of the lock. `writer` then holds a part of it.
+    /// - Returns: nil if the range needs more than `maxChunks` holds of the lock. `writer` then holds a part of it.
     package func range(
-        _ query: RangeQuery, maximumChunks: Int, reader: RecordReader, into writer: inout ByteWriter
+        _ query: RangeQuery, maxChunks: Int, reader: RecordReader, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult? {
         if query.isLookup { return try lookUp(query.key, reader: reader, into: &writer) }
         var read: RangeRead?
@@ -65,7 +65,7 @@ extension MVCCStore {
             chunks &+= 1
             if try resumed.step(self, &session, &writer) { result = resumed.result }
             read = resumed
-            return result != nil || chunks == maximumChunks ? .finished : .more(pinning: resumed.revision)
+            return result != nil || chunks == maxChunks ? .finished : .more(pinning: resumed.revision)
         }
         return result
     }
@@ -177,7 +177,7 @@ extension MVCCStore {
         _ body: (_ key: UnsafeRawBufferPointer, KeyMetadata) -> Bool
     ) {
         _ = index.walk(
-            key, rangeEnd, after: nil, revision: .max, isCurrent: true, maximumEntries: .max
+            key, rangeEnd, after: nil, revision: .max, isCurrent: true, maxEntries: .max
         ) { place, _ in
             place.withKey { body($0, place.entry.metadata) }
         }
@@ -191,7 +191,7 @@ extension MVCCStore {
         let revision = try readRevision(query.revision, current: current)
         var read = RangeRead(query, revision: revision, current: current)
         let finished = try read.step(
-            self, current: current, &session, &writer, maximumKeys: .max, maximumBytes: .max)
+            self, current: current, &session, &writer, maxKeys: .max, maxBytes: .max)
         precondition(finished, "an unbounded range step did not finish")
         return read.result
     }

@@ -1,7 +1,7 @@
 import MoonraftKVCodec
 
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
-/// Unchecked: one thread builds it and hands it to the thread that owns the store.
+/// Unchecked: guarded by its handover. One thread builds it, and `restore` consumes it under the store's lock.
 package struct StoreContents: @unchecked Sendable {
     let index: KeyIndex
     fileprivate private(set) var liveRecordBytes = 0
@@ -110,7 +110,7 @@ extension MVCCStore {
         all.withUnsafeBytes { everything in
             _ = index.walk(
                 UnsafeRawBufferPointer(start: nil, count: 0), everything, after: nil, revision: .max, isCurrent: true,
-                maximumEntries: .max
+                maxEntries: .max
             ) { place, _ in
                 let lease = place.entry.lease
                 if lease != 0 { place.withKey { attached($0, lease) } }

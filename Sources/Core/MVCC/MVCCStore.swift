@@ -10,6 +10,8 @@ import Synchronization
 /// All keys with all their versions since the last compaction.
 ///
 /// Files: +Reads (any thread), +History, +Hash, +Transaction, +Compaction, +Restore (the replica).
+///
+/// Unchecked: guarded by `lock`. The thread that runs the replica's turn is the only writer.
 @usableFromInline package final class MVCCStore: @unchecked Sendable {
     package let configuration: MVCCConfiguration
     let lock = StoreLock()
@@ -141,7 +143,7 @@ extension MVCCStore {
             reading {
                 _ = index.walk(
                     UnsafeRawBufferPointer(start: nil, count: 0), everything, after: nil, revision: .max,
-                    isCurrent: true, maximumEntries: .max
+                    isCurrent: true, maxEntries: .max
                 ) { place, revision in
                     if revisions.contains(revision) { keys[revision] = place.key }
                     return keys.count < revisions.count

@@ -13,8 +13,8 @@ struct NodePool: ~Copyable {
     private(set) var nodesInUse = 0
 
     init(chunkBytes: Int) {
-        leafChunks = IndexChunks(maximumSize: chunkBytes)
-        innerChunks = IndexChunks(maximumSize: chunkBytes)
+        leafChunks = IndexChunks(maxSize: chunkBytes)
+        innerChunks = IndexChunks(maxSize: chunkBytes)
     }
 
     mutating func make(isLeaf: Bool) -> IndexNode {

@@ -3,10 +3,14 @@
 // state that did not exist (etcd issues 17158 and 17228).
 
 import Glibc
+import MoonraftBase
 
 /// A run of records in ascending revision order. The replica fills it, freezes it and hands it to the backend
 /// thread. After that it is immutable, and it is freed with its last reference.
+///
+/// Unchecked: the holder of the store's write lock is the owner until then.
 package final class PendingRecords: @unchecked Sendable {
+    private let owner = ThreadOwner()
     /// The position of one record.
     struct Item {
         var main: Int64
@@ -33,11 +37,11 @@ package final class PendingRecords: @unchecked Sendable {
     private var next: UnsafeMutableRawPointer
     private var left = 0
     private var chunkBytes: Int
-    private let maximumChunkBytes: Int
+    private let maxChunkBytes: Int
 
-    init(chunkBytes: Int, maximumChunkBytes: Int) {
+    init(chunkBytes: Int, maxChunkBytes: Int) {
         self.chunkBytes = max(256, chunkBytes)
-        self.maximumChunkBytes = max(256, maximumChunkBytes)
+        self.maxChunkBytes = max(256, maxChunkBytes)
         capacity = 64
         items = .allocate(capacity: capacity)
         next = UnsafeMutableRawPointer(items)
@@ -53,6 +57,8 @@ package final class PendingRecords: @unchecked Sendable {
     func append(
         _ revision: Revision, isTombstone: Bool, length: Int
     ) -> UnsafeMutableRawPointer {
+        owner.assertCurrent()
+        defer { owner.release() }
         precondition(length >= 0 && length <= Int(Int32.max), "record of \(length) bytes")
         if left < length { newChunk(atLeast: length) }
         if count == capacity { widen() }
@@ -121,6 +127,6 @@ package final class PendingRecords: @unchecked Sendable {
         reservedBytes += size
         next = chunk
         left = size
-        chunkBytes = min(maximumChunkBytes, chunkBytes &* 2)
+        chunkBytes = min(maxChunkBytes, chunkBytes &* 2)
     }
 }

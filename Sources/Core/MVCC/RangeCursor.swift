@@ -50,7 +50,7 @@ package final class RangeCursor {
     /// - Throws: `.corruptRecord`; `.compacted` if the store has been restored.
     package func read(upTo bytes: Int, reader: RecordReader, into writer: inout ByteWriter) throws(MVCCError) {
         while !isAtEnd && writer.count < bytes {
-            isAtEnd = try step(&read, maximumBytes: bytes - writer.count, reader, &writer)
+            isAtEnd = try step(&read, maxBytes: bytes - writer.count, reader, &writer)
         }
     }
 
@@ -62,9 +62,11 @@ package final class RangeCursor {
     ) throws(MVCCError) -> (bytes: Int, result: RangeResult) {
         var rest = read
         if !verifiesRecords { rest.skippedBytes = 0 }
-        var (writer, bytes, isComplete) = (ByteWriter(), 0, isAtEnd)
+        var writer = ByteWriter()
+        var bytes = 0
+        var isComplete = isAtEnd
         while !isComplete {
-            isComplete = try step(&rest, maximumBytes: .max, reader, &writer)
+            isComplete = try step(&rest, maxBytes: .max, reader, &writer)
             bytes += writer.count
             writer.bytes.removeAll(keepingCapacity: true)
         }
@@ -73,7 +75,7 @@ package final class RangeCursor {
     }
 
     private func step(
-        _ read: inout RangeRead, maximumBytes: Int, _ reader: RecordReader, _ writer: inout ByteWriter
+        _ read: inout RangeRead, maxBytes: Int, _ reader: RecordReader, _ writer: inout ByteWriter
     ) throws(MVCCError) -> Bool {
         var session = ReaderSession(reader)
         store.lock.lockForReading()
@@ -83,8 +85,8 @@ package final class RangeCursor {
         }
         guard store.epoch == epoch else { throw .compacted(compactRevision: store.compactRevision) }
         return try read.step(
-            store, current: store.currentRevision, &session, &writer, maximumKeys: store.configuration.rangeChunkKeys,
-            maximumBytes: min(maximumBytes, store.configuration.rangeChunkBytes))
+            store, current: store.currentRevision, &session, &writer, maxKeys: store.configuration.rangeChunkKeys,
+            maxBytes: min(maxBytes, store.configuration.rangeChunkBytes))
     }
 
     private static func copy(

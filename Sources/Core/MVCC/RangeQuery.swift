@@ -7,7 +7,7 @@ package struct RangeQuery {
     /// 0 or less: no limit.
     package var limit: Int64 = 0
     /// The read ends after the record that reaches this size. Only for queries in key order without filters.
-    package var maximumBytes = Int.max
+    package var maxBytes = Int.max
     /// 0 or less: the current revision.
     package var revision: Int64 = 0
     package var sortOrder: Int32 = SortOrder.none

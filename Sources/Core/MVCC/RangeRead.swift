@@ -56,7 +56,7 @@ struct RangeRead {
     ) throws(MVCCError) -> Bool {
         try step(
             store, current: store.currentRevision, &session, &writer,
-            maximumKeys: store.configuration.rangeChunkKeys, maximumBytes: store.configuration.rangeChunkBytes)
+            maxKeys: store.configuration.rangeChunkKeys, maxBytes: store.configuration.rangeChunkBytes)
     }
 
     /// Continues the read. Returns true when the range is complete. `current` is the newest revision in the index.
@@ -64,7 +64,7 @@ struct RangeRead {
     /// - Throws: `.corruptRecord`.
     mutating func step(
         _ store: MVCCStore, current: Int64, _ session: inout ReaderSession,
-        _ writer: inout ByteWriter, maximumKeys: Int, maximumBytes: Int
+        _ writer: inout ByteWriter, maxKeys: Int, maxBytes: Int
     ) throws(MVCCError) -> Bool {
         let isCurrent = revision == current
         if isCurrent && resumeAfter == nil && stage == .collecting {
@@ -72,20 +72,20 @@ struct RangeRead {
         }
         let finished: Bool
         if query.countOnly {
-            finished = countStep(store, isCurrent, maximumKeys)
+            finished = countStep(store, isCurrent, maxKeys)
         } else if query.isPlain {
-            finished = plainStep(store, isCurrent, &session, &writer, maximumKeys, maximumBytes)
+            finished = plainStep(store, isCurrent, &session, &writer, maxKeys, maxBytes)
         } else if stage == .collecting {
-            finished = collectStep(store, isCurrent, &session, &writer, maximumKeys, maximumBytes)
+            finished = collectStep(store, isCurrent, &session, &writer, maxKeys, maxBytes)
         } else {
-            finished = writeStep(store, &session, &writer, maximumKeys, maximumBytes)
+            finished = writeStep(store, &session, &writer, maxKeys, maxBytes)
         }
         if let failure { throw .corruptRecord(failure) }
         return finished
     }
 
     private mutating func countStep(
-        _ store: MVCCStore, _ isCurrent: Bool, _ maximumKeys: Int
+        _ store: MVCCStore, _ isCurrent: Bool, _ maxKeys: Int
     ) -> Bool {
         if let knownCount {
             result.count = Int64(knownCount)
@@ -93,7 +93,7 @@ struct RangeRead {
         }
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
-            isCurrent: isCurrent, maximumEntries: maximumKeys
+            isCurrent: isCurrent, maxEntries: maxKeys
         ) { _, _ in
             counted &+= 1
             return true
@@ -104,18 +104,18 @@ struct RangeRead {
 
     private mutating func plainStep(
         _ store: MVCCStore, _ isCurrent: Bool, _ session: inout ReaderSession,
-        _ writer: inout ByteWriter, _ maximumKeys: Int, _ maximumBytes: Int
+        _ writer: inout ByteWriter, _ maxKeys: Int, _ maxBytes: Int
     ) -> Bool {
         let limit = query.limit > 0 ? Int(clamping: query.limit) : .max
-        let byteLimit = writer.count &+ min(maximumBytes, query.maximumBytes, .max &- writer.count)
+        let byteLimit = writer.count &+ min(maxBytes, query.maxBytes, .max &- writer.count)
         let start = startBytes ?? writer.count
         startBytes = start
-        var isFull: Bool { writer.count &- start >= query.maximumBytes }
+        var isFull: Bool { writer.count &- start >= query.maxBytes }
         let isCounted = knownCount != nil
         let reserves = !query.keysOnly && skippedBytes == nil
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
-            isCurrent: isCurrent, maximumEntries: maximumKeys, expected: limit &- taken,
+            isCurrent: isCurrent, maxEntries: maxKeys, expected: limit &- taken,
             upcoming: { if reserves { reserve($0, &writer, byteLimit) } }
         ) { place, version in
             counted &+= 1
@@ -218,14 +218,14 @@ struct RangeRead {
 
     private mutating func collectStep(
         _ store: MVCCStore, _ isCurrent: Bool, _ session: inout ReaderSession,
-        _ writer: inout ByteWriter, _ maximumKeys: Int, _ maximumBytes: Int
+        _ writer: inout ByteWriter, _ maxKeys: Int, _ maxBytes: Int
     ) -> Bool {
         let fetchLimit = query.fetchLimit ?? .max
         let isCounted = knownCount != nil
-        let byteLimit = scratch.count &+ min(maximumBytes, .max &- scratch.count)
+        let byteLimit = scratch.count &+ min(maxBytes, .max &- scratch.count)
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
-            isCurrent: isCurrent, maximumEntries: maximumKeys, expected: fetchLimit &- taken
+            isCurrent: isCurrent, maxEntries: maxKeys, expected: fetchLimit &- taken
         ) { place, version in
             counted &+= 1
             if taken < fetchLimit {
@@ -244,7 +244,7 @@ struct RangeRead {
             result.more = true
         }
         stage = .writing
-        return writeStep(store, &session, &writer, maximumKeys, maximumBytes)
+        return writeStep(store, &session, &writer, maxKeys, maxBytes)
     }
 
     private mutating func collect(
@@ -337,12 +337,12 @@ struct RangeRead {
 
     private mutating func writeStep(
         _ store: MVCCStore, _ session: inout ReaderSession, _ writer: inout ByteWriter,
-        _ maximumKeys: Int, _ maximumBytes: Int
+        _ maxKeys: Int, _ maxBytes: Int
     ) -> Bool {
-        let byteLimit = writer.count &+ min(maximumBytes, .max &- writer.count)
+        let byteLimit = writer.count &+ min(maxBytes, .max &- writer.count)
         var keys = 0
         while written < candidates.count {
-            if keys >= maximumKeys || writer.count >= byteLimit { return false }
+            if keys >= maxKeys || writer.count >= byteLimit { return false }
             let candidate = candidates[written]
             if query.keysOnly {
                 writeKeyOnly(candidate, &writer)

@@ -35,7 +35,7 @@ final class RecordBuffer {
     private static func run(_ configuration: MVCCConfiguration) -> PendingRecords {
         PendingRecords(
             chunkBytes: configuration.recordChunkBytes,
-            maximumChunkBytes: configuration.maximumRecordChunkBytes)
+            maxChunkBytes: configuration.maxRecordChunkBytes)
     }
 
     /// Bytes of records that are not committed to the backend.

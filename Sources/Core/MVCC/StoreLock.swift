@@ -4,8 +4,9 @@
 import Glibc
 
 /// A pthread reader-writer lock that prefers writers. Not recursive.
-final class StoreLock: @unchecked Sendable {
-    private let handle: UnsafeMutablePointer<pthread_rwlock_t>
+final class StoreLock: Sendable {
+    // Unsafe: the pointer is set once, and pthread synchronizes its memory.
+    private nonisolated(unsafe) let handle: UnsafeMutablePointer<pthread_rwlock_t>
 
     init() {
         handle = .allocate(capacity: 1)

@@ -34,7 +34,7 @@ package struct UsageNode: Equatable, Sendable {
 /// a time, and a prefix keeps only its largest children. The memory therefore does not depend on the number of keys.
 package struct UsageTree {
     /// Longer keys are cut, and later separators do not count.
-    package static let maximumNameBytes = 1024
+    package static let maxNameBytes = 1024
     package static let hottestCount = 10
 
     /// The nodes with the highest scores.
@@ -47,7 +47,9 @@ package struct UsageTree {
         private(set) var offered = 0
 
         init(limit: Int, above threshold: Int = -1, by score: @escaping (Usage) -> Int) {
-            (self.limit, self.threshold, self.score) = (limit, threshold, score)
+            self.limit = limit
+            self.threshold = threshold
+            self.score = score
         }
 
         mutating func offer(_ usage: Usage, _ node: () -> UsageNode) {
@@ -85,7 +87,10 @@ package struct UsageTree {
     ///   - limit: the children of each node, from 1.
     package init(prefix: [UInt8], separator: UInt8?, depth: Int, limit: Int) {
         precondition(depth > 0 && limit > 0, "a usage tree of depth \(depth) with \(limit) children")
-        (self.separator, self.depth, self.limit, path) = (separator, depth, limit, prefix)
+        self.separator = separator
+        self.depth = depth
+        self.limit = limit
+        path = prefix
         open(length: prefix.count)
     }
 
@@ -94,7 +99,7 @@ package struct UsageTree {
         let common = path.withUnsafeBytes { whole.commonPrefix($0) }
         guard common >= levels[0].length else { return }
         while path.count > common { close() }
-        let key = UnsafeRawBufferPointer(rebasing: whole.prefix(max(Self.maximumNameBytes, path.count)))
+        let key = UnsafeRawBufferPointer(rebasing: whole.prefix(max(Self.maxNameBytes, path.count)))
         let node = { UsageNode(name: Array(key), isKey: true, usage: usage) }
         let first = separator ?? UInt8(ascii: "/")
         let second = separator == nil && key.first != first ? UInt8(ascii: ":") : first

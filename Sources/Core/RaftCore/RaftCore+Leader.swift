@@ -105,7 +105,9 @@ extension RaftCore {
     /// Whether a quorum was heard from within the last election timeout. Members that the leader has only just
     /// begun to wait for count as heard.
     private var hasHeardQuorum: Bool {
-        let (id, progress, limit) = (id, progress, configuration.electionTicks)
+        let id = id
+        let progress = progress
+        let limit = configuration.electionTicks
         return Quorum.outcome(confState) { voter in
             voter == id || progress.contains { $0.id == voter && $0.silentTicks < limit }
         } == .won

@@ -81,7 +81,8 @@ extension RaftCore {
     mutating func confirmReads() {
         guard role == .leader, let first = reads.pending.first else { return }
         let own = reads.round + 1
-        let (id, progress) = (id, progress)
+        let id = id
+        let progress = progress
         let confirmed = Quorum.reached(confState) { voter in
             voter == id ? own : progress.first { $0.id == voter }?.acknowledgedRound ?? 0
         }

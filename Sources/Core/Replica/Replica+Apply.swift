@@ -39,6 +39,7 @@ extension Replica {
             changes.isDue = true
             publish(now)
             // A new cluster opens its port only once its history has an id, so this must not wait for a tick.
+            raiseFeatureLevel(now)
             recordHistory(now)
         }
         // Revocations were applied, so there is room for the next ones.
@@ -60,6 +61,10 @@ extension Replica {
             let result = machine.apply(
                 index: entry.index, term: entry.term, data: entry.data, now: time)
             if machine.hasReadDamage, !isSoleVoter { return false }
+            if case .featureLevelUnsupported(let number) = result.effect {
+                effects.fatal = UnsupportedFeatureLevel(number: number).description
+                return false
+            }
             if machine.hasFailedOnDamage { failedOnDamage(entry) }
             if entry.index == hashReporter.awaitedIndex { reportHash() }
             let queued = takeProposal(entry)
@@ -143,7 +148,7 @@ extension Replica {
         let result = machine.applyMembership(listed, index: entry.index, term: entry.term)
         let isInForce = logged.change != nil && result.error == nil
         let confState = raft.applyConfigChange(isInForce ? logged.change : nil, at: entry.index)
-        machine.confState = confState.encoded()
+        machine.confState = confState.encoded
         // The next queued change may be proposed.
         changes.isDue = true
         backend.applied(bytes: 0)

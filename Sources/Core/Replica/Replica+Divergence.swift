@@ -48,7 +48,7 @@ extension Replica {
         for report in exchange(&ownHashReports, with: []) { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
         let peers = raft.progress.filter {
-            $0.id != raft.id && newestCommand(of: $0.id) >= Command.Kind.beginHistory.rawValue
+            participation.info(of: $0.id)?.comparesHashes == true
         }
         let current = peers.filter { isReachable($0.id) && raft.hasReplicated(management.mark.index, to: $0.id) }
         let situation = HashComparison.Situation(

@@ -5,7 +5,7 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Handles a follower's request. The leader accepts each request number of a run at most once.
-    func take(_ request: PeerRequest, now: UInt64) {
+    func handle(_ request: PeerRequest, now: UInt64) {
         // Do not respond to requests of forgotten terms. The sender would propose a rejected request again, and if this
         // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of a
         // later term.
@@ -22,7 +22,7 @@ extension Replica {
         }
         let requester = RequestOrigin.peer(request.from, run: request.run, number: request.number)
         switch request.body {
-        case .propose(let entries): take(entries, of: request, count: count, now: now)
+        case .propose(let entries): proposeForwarded(entries, of: request, count: count, now: now)
         case .changeMembership(let bytes):
             guard let changes = ChangeList(decoding: bytes) else {
                 return respond(to: request, count: 1, .rejected(.unhealthyCluster))
@@ -34,7 +34,7 @@ extension Replica {
         }
     }
 
-    private func take(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64, now: UInt64) {
+    private func proposeForwarded(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64, now: UInt64) {
         for (position, entry) in entries.enumerated() {
             let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
             guard EntryTag(command: entry) == tag else {
@@ -44,7 +44,7 @@ extension Replica {
             }
         }
         // The sender proposes them again, and finds the obstacle itself once it knows as much as this leader.
-        guard entries.allSatisfy({ obstacle(to: $0, isForwarded: true) == nil }) else {
+        guard entries.allSatisfy({ obstacle(to: $0) == nil }) else {
             return respond(to: request, count: count, .rejected(.leaderChanged))
         }
         guard backend.pendingBytes <= configuration.maxPendingBytes else {

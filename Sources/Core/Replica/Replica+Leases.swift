@@ -23,7 +23,7 @@ extension Replica {
     }
 
     /// Does the lease work that is due and schedules the next turn.
-    func tendLeases(now: UInt64) {
+    func checkLeases(now: UInt64) {
         let time = leaseClock.read(now)
         leaseWake = .max
         guard tendsLeases else { return }

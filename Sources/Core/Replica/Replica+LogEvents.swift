@@ -13,8 +13,9 @@ extension Replica {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
             .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
-            .usersImported, .importEnded:
+            .usersImported, .importEnded, .featureLevelUnsupported:
             break
+        case .featureLevelRaised: effects.logEvents.append(.featureLevelRaised(machine.featureLevel))
         case .revisionRaised:
             effects.logEvents.append(
                 .note(.info, "the restored cluster continues at revision \(machine.store.currentRevision)"))

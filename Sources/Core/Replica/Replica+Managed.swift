@@ -17,7 +17,7 @@ extension Replica {
     }
 
     /// The process asks every member, so a follower need not forward the request.
-    func take(_ request: JoinRequest, now: UInt64) {
+    func handle(_ request: JoinRequest, now: UInt64) {
         guard raft.role == .leader, request.id != 0, !machine.isRemoved(request.id),
             let position = management.wanted?.entries.firstIndex(where: { $0.peerURLs == request.peerURLs })
         else { return }

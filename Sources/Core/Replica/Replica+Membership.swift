@@ -113,7 +113,7 @@ extension Replica {
             switch change {
             case .add(let member):
                 guard member.isLearner else { continue }
-                if learners.count >= configuration.maximumLearners { return true }
+                if learners.count >= configuration.maxLearners { return true }
                 learners.insert(member.id)
             case .remove(let id), .promote(let id): learners.remove(id)
             }

@@ -43,7 +43,7 @@ extension Replica {
         MemberView(
             own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
             lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: historySummary,
-            newestCommandInUse: newestCommandInUse, wanted: management.wanted, hasLostQuorum: hasLostQuorum)
+            featureLevel: machine.featureLevel, wanted: management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
     /// Whether the log holds nothing but the initial membership.
@@ -122,7 +122,7 @@ extension Replica {
 
     // MARK: Other histories
 
-    private func isConnected(_ id: NodeID) -> Bool {
+    func isConnected(_ id: NodeID) -> Bool {
         id == raft.id || (!unreachable.contains(id) && !participation.ignores(id) && raft.confState.contains(id))
     }
 
@@ -184,7 +184,7 @@ extension Replica {
 
     /// Runs at each tick of a leader.
     func recordHistory(_ now: UInt64) {
-        guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, allKnowHistories,
+        guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, mayUse(.version06),
             let history = historySummary
         else { return }
         let lastCheck = nextHistoryProposal &- min(nextHistoryProposal, configuration.electionNanoseconds)
@@ -204,29 +204,7 @@ extension Replica {
     }
 
     /// Whether the first leader is about to assign the id of this history.
-    package var awaitsHistoryID: Bool { machine.history.isPending && allKnowHistories }
-
-    // MARK: Releases
-
-    /// Members of earlier releases ignore commands that they do not know, and would keep a different state forever. A
-    /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
-    /// log, no older member may participate.
-    var newestCommandInUse: UInt8 {
-        if machine.history.owesRevision { return Command.Kind.beginHistory.rawValue }
-        if !machine.plugins.isUnused { return max(Command.Kind.importData.rawValue, machine.newestCommand) }
-        let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
-        return max(known, machine.newestCommand)
-    }
-
-    /// Whether every member supports the commands up to this number.
-    func isKnownToAll(_ command: UInt8) -> Bool {
-        if command <= Command.Kind.newestKnownToAll || command <= newestCommandInUse { return true }
-        return machine.members.allSatisfy { newestCommand(of: $0.id) >= command }
-    }
-
-    private var allKnowHistories: Bool { isKnownToAll(Command.Kind.beginHistory.rawValue) }
-
-    func newestCommand(of id: NodeID) -> UInt8 {
-        id == raft.id ? Command.Kind.newest : participation.newestCommand(of: id)
+    package var awaitsHistoryID: Bool {
+        machine.history.isPending && max(machine.featureLevel, commonFeatureLevel) >= .version06
     }
 }

@@ -39,11 +39,9 @@ extension Replica {
 
     /// Why a command may not enter the log; nil if it may. Every command passes here: those of clients, of plugins, of the
     /// core and of other members.
-    ///
-    /// - Parameter isForwarded: the sender has checked that all members support it, and may know them better.
-    func obstacle(to entry: [UInt8], isForwarded: Bool = false) -> NodeError? {
+    func obstacle(to entry: [UInt8]) -> NodeError? {
         guard serving.admits(entry) else { return .stopped }
-        return isForwarded || isKnownToAll(Command.knowledge(for: entry)) ? nil : .notCapable
+        return mayUse(Command.kind(of: entry)?.featureLevel ?? .oldest) ? nil : .notCapable
     }
 
     /// Rejects the commands that have an obstacle, and returns the others.
@@ -175,7 +173,7 @@ extension Replica {
     }
 
     /// Handles the response of the leader to forwarded requests.
-    func take(_ response: PeerResponse, now: UInt64) {
+    func handle(_ response: PeerResponse, now: UInt64) {
         guard response.run == run, response.number < requestNumber,
             response.count <= requestNumber - response.number
         else { return }

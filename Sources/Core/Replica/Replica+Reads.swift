@@ -148,9 +148,9 @@ extension Replica {
     /// Handles the result of the checkpoint that must precede a renewal.
     func renewalCheckpointed(_ renewal: RenewalAfterCheckpoint, _ outcome: ReplicaResponse) {
         if case .rejected(let error) = outcome {
-            return respond(renewal.requester.value, .rejected(error))
+            return respond(renewal.requester, .rejected(error))
         }
-        ask(.renew(renewal.id), renewal.requester.value, since: renewal.since)
+        ask(.renew(renewal.id), renewal.requester, since: renewal.since)
     }
 
     /// Responds to a local client, or to the member that forwarded the request.

@@ -16,11 +16,8 @@ extension Replica {
     /// Whether the database is damaged, with or without a repair.
     package var isDamaged: Bool { health.isDamaged }
 
-    func supportsRepairs(_ id: NodeID) -> Bool { newestCommand(of: id) >= Command.Kind.repairs }
-
     /// Runs at each tick.
     func checkIntegrity(_ now: UInt64) {
-        allSupportRepairs = machine.appliedIndex > 0 && machine.members.allSatisfy { supportsRepairs($0.id) }
         noticeDamagedRecords(now)
         forgetRepairedPeers(now)
         compareHashes(now)
@@ -118,7 +115,7 @@ extension Replica {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
         }
-        guard installing == nil, let leader = raft.leader, supportsRepairs(leader), health.takeRequest(now: now) else {
+        guard installing == nil, let leader = raft.leader, health.takeRequest(now: now) else {
             return
         }
         // The file of an earlier repair may go only if an intact copy is about to arrive.
@@ -145,7 +142,7 @@ extension Replica {
         effects.messages.append(.integrity(IntegrityMessage(from: raft.id, to: peer, body: body)))
     }
 
-    func take(_ message: IntegrityMessage, now: UInt64) {
+    func handle(_ message: IntegrityMessage, now: UInt64) {
         switch message.body {
         case .hashRequest(let request): if message.from == raft.leader { hashRequested(request) }
         case .hashReport(let report): compare(report, of: message.from, now: now)

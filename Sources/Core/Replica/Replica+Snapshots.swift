@@ -21,9 +21,8 @@ extension Replica {
     func oweSnapshot(_ message: Message, isRepair: Bool = false) {
         // A member that asks for a repair lacks no entries.
         let next = isRepair ? raft.lastIndex &+ 1 : raft.progress.first { $0.id == message.to }?.next ?? 1
-        var request = SnapshotRequest(
+        let request = SnapshotRequest(
             to: message.to, name: name(message.to), entriesBehind: raft.lastIndex &+ 1 &- next, message: message)
-        request.readsChecksums = supportsRepairs(message.to)
         outgoingSnapshots.owe(request)
     }
 
@@ -120,7 +119,7 @@ extension Replica {
                 "the snapshot at \(installing.metadata.index) contains the state at \(machine.appliedIndex)"
             return
         }
-        machine.confState = installing.metadata.confState.encoded()
+        machine.confState = installing.metadata.confState.encoded
         backend.restarted(at: installing.metadata.index)
         // Releases before 0.6 do not record it.
         if machine.origin == 0 { machine.origin = installing.sender }

@@ -10,7 +10,7 @@ extension Replica {
         if now >= nextTick {
             countTick(now)
         } else if now >= leaseWake {
-            tendLeases(now: now)
+            checkLeases(now: now)
         }
         advanceBackend(now)
     }
@@ -31,6 +31,7 @@ extension Replica {
             holdFirstElection(now)
         }
         reviewStanding(now)
+        effects.handshakes += participation.dropPeers(below: machine.featureLevel)
         markProgress(now)
         advanceSnapshots(now)
         checkIntegrity(now)
@@ -41,7 +42,7 @@ extension Replica {
         reportLogRepair(now)
         publish(now)
         if raft.leader != nil { leaderFound(now: now) }
-        tendLeases(now: now)
+        checkLeases(now: now)
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
         if let removedAt, now &- removedAt > 3 &* configuration.electionNanoseconds {
             effects.isRemoved = true
@@ -144,6 +145,7 @@ extension Replica {
     // MARK: Timers
 
     private func runLeaderTimers(_ now: UInt64) {
+        raiseFeatureLevel(now)
         recordHistory(now)
         // A change may have waited for an entry that is applied by now.
         changes.isDue = true

@@ -80,6 +80,8 @@ package final class Replica {
     var pace = CommitPacer()
     var publishAt: UInt64 = 0
     var nextHistoryProposal: UInt64 = 0
+    /// The level that this leader has put into its log in this term.
+    var proposedFeatureLevel = FeatureLevel.oldest
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
     /// The members as last reported to the operator.
@@ -108,8 +110,6 @@ package final class Replica {
     let lastIndexAtStart: LogIndex
     /// The last content of the `MembershipStore`.
     var savedMembership: SavedMembership?
-    /// Whether all members can read a database with checksums. Updated at each tick.
-    package internal(set) var allSupportRepairs = false
 
     // Stop and removal.
     /// When this member's removal was applied.
@@ -129,7 +129,8 @@ package final class Replica {
         leadership = Leadership(now: now)
         reportedMembers = machine.members
         var peerInfo = peerInfo
-        peerInfo.newestCommand = Command.Kind.newest
+        peerInfo.supportedFeatureLevel = machine.configuration.supportedFeatureLevel
+        peerInfo.maxFeatureLevel = configuration.maxFeatureLevel
         peerInfo.membershipIndex = raft.appliedIndex
         peerInfo.history = machine.historySummary(with: raft.log)
         peerInfo.standing.isUnused = machine.isUnused
@@ -221,7 +222,7 @@ package final class Replica {
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: foundNoDamage(now)
         case .wantedMembers(let wanted): want(wanted)
-        case .joinRequest(let request): take(request, now: now)
+        case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)
         case .stop: beginStop(now)
         }
@@ -242,9 +243,9 @@ package final class Replica {
             }
             if case .append = message.body, isHaltedLogFull { return }
             step(message)
-        case .request(let request): take(request, now: now)
-        case .response(let response): take(response, now: now)
-        case .integrity(let message): take(message, now: now)
+        case .request(let request): handle(request, now: now)
+        case .response(let response): handle(response, now: now)
+        case .integrity(let message): handle(message, now: now)
         }
     }
 
@@ -259,7 +260,8 @@ package final class Replica {
     func heard(_ peer: NodeID) -> UInt64? { lastHeard.first { $0.id == peer }?.at }
 
     func step(_ message: Message) {
-        let (term, target) = (raft.term, raft.transferTarget)
+        let term = raft.term
+        let target = raft.transferTarget
         do throws(StepError) {
             try raft.step(message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
@@ -343,6 +345,7 @@ package final class Replica {
         hashReporter.leaderChanged()
         outgoingSnapshots.leaderChanged()
         nextHistoryProposal = 0
+        proposedFeatureLevel = .oldest
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         hasAppliedInTerm = false
         machine.demote()

@@ -61,7 +61,7 @@ package struct ReplicaConfiguration: Sendable {
     package var maxCommitWaiters = 1024
     /// The maximum number of learners at one time (etcd `max-learners`). Each one costs the leader a full log stream,
     /// although no write waits for it. The leader's setting applies.
-    package var maximumLearners = 1
+    package var maxLearners = 1
     /// A proposal that takes at least this long is reported to its waiter; `.max`: never. It is a fraction of
     /// `log.slow-request`, because a request also spends time elsewhere.
     package var lateNanoseconds = UInt64.max
@@ -72,6 +72,8 @@ package struct ReplicaConfiguration: Sendable {
     package var joinWaitMilliseconds: UInt64 = 10_000
     /// The wanted members at the start; nil if the operator changes the membership (`cluster.size`).
     package var wantedMembers: WantedMembers?
+    /// The level above which this member does not let the cluster rise; nil for none (`cluster.max-feature-level`).
+    package var maxFeatureLevel: FeatureLevel?
     /// Whether an unused cluster serves no clients until an import has ended (`cluster.await-migration`).
     package var awaitsMigration = false
     /// An activation of plugins fails when a member that can be reached has not responded after this time.

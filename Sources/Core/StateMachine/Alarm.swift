@@ -1,6 +1,6 @@
 // Active alarms. An alarm concerns the whole cluster, and an operator must clear it.
 
-import MoonraftKVCodec
+import MoonraftWire
 
 /// etcdserverpb.AlarmType without NONE, and one type of our own.
 package enum AlarmType: Int32, CaseIterable, Sendable {
@@ -24,12 +24,7 @@ package enum AlarmType: Int32, CaseIterable, Sendable {
     }
 }
 
-/// etcdserverpb.AlarmRequest.AlarmAction.
-package enum AlarmAction: Int32, CaseIterable, Sendable {
-    case get = 0
-    case activate = 1
-    case deactivate = 2
-}
+package typealias AlarmAction = Etcdserverpb_AlarmRequest.AlarmAction
 
 /// An active alarm.
 package struct Alarm: Hashable, Comparable, Sendable {
@@ -45,26 +40,33 @@ package struct Alarm: Hashable, Comparable, Sendable {
         (left.member, left.type.rawValue) < (right.member, right.type.rawValue)
     }
 
-    /// etcdserverpb.AlarmMember {1 memberID, 2 alarm}; also the key in bucket `alarm`.
-    package func encode(into writer: inout ByteWriter) {
-        writer.uint64(1, member)
-        writer.int64(2, Int64(type.rawValue))
-    }
-
     /// These alarms as clients see them, each one once and sorted.
     package static func onTheWire(_ alarms: [Alarm]) -> [Alarm] {
         Set(alarms.map { Alarm(member: $0.member, type: $0.type.onTheWire) }).sorted()
     }
 
-    /// - Throws: `malformed`.
-    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        let fields = try NumberFields(bytes)
-        guard let type = AlarmType(rawValue: Int32(truncatingIfNeeded: fields[2])) else {
-            throw .malformed
-        }
-        member = UInt64(bitPattern: fields[1])
-        self.type = type
+}
+
+/// The encoded message is also the key in bucket `alarm`.
+extension Alarm: ProtobufRepresentable {
+    package init(proto: Etcdserverpb_AlarmMember) throws(ApplyError) {
+        guard let type = AlarmType(proto.alarm) else { throw .malformed }
+        self.init(member: proto.memberID, type: type)
     }
+
+    package var proto: Etcdserverpb_AlarmMember {
+        .with {
+            $0.memberID = member
+            $0.alarm = type.proto
+        }
+    }
+}
+
+extension AlarmType {
+    /// Nil for NONE and for unknown numbers.
+    package init?(_ proto: Etcdserverpb_AlarmType) { self.init(rawValue: Int32(truncatingIfNeeded: proto.rawValue)) }
+
+    var proto: Etcdserverpb_AlarmType { .init(rawValue: Int(rawValue)) ?? .UNRECOGNIZED(Int(rawValue)) }
 }
 
 /// The alarms of the cluster, sorted.

@@ -1,43 +1,39 @@
 // Alarms and the cluster version.
 
-import MoonraftKVCodec
+import MoonraftWire
 import MoonraftMVCC
 
 extension StateMachine {
     /// Active alarms, sorted by member and type.
     package var alarms: [Alarm] { alarmSet.all }
 
-    /// Applies AlarmRequest {1 action, 2 memberID, 3 alarm}. As in etcd, activating NONE and clearing an inactive
+    /// Applies an AlarmRequest. As in etcd, activating NONE and clearing an inactive
     /// alarm return an empty list. An unknown action and activating an unknown alarm are `malformed`; etcd has no
     /// check for these.
     func applyAlarm(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin) throws(ApplyError) -> ApplyResult {
-        let fields = try NumberFields(body)
-        guard let action = AlarmAction(rawValue: Int32(truncatingIfNeeded: fields[1])) else {
-            throw .malformed
-        }
-        let member = UInt64(bitPattern: fields[2])
-        let number = Int32(truncatingIfNeeded: fields[3])
-        let type = AlarmType(rawValue: number).flatMap { origin == .core || $0 == $0.onTheWire ? $0 : nil }
+        let request: Etcdserverpb_AlarmRequest = try decodeProto(body)
+        let member = request.memberID
+        let type = AlarmType(request.alarm).flatMap { origin == .core || $0 == $0.onTheWire ? $0 : nil }
 
         var listed: [Alarm] = []
         var effect = ApplyEffect.none
-        switch action {
+        switch request.action {
+        case .UNRECOGNIZED: throw .malformed
         case .get:
-            listed = number == 0 ? alarmSet.all : alarmSet.all.filter { $0.type.onTheWire == type }
+            listed = request.alarm == .none ? alarmSet.all : alarmSet.all.filter { $0.type.onTheWire == type }
         case .activate:
             guard let type else {
-                if number == 0 { break }
+                if request.alarm == .none { break }
                 throw .malformed
             }
             let alarm = Alarm(member: member, type: type)
-            if !alarmSet.contains(alarm), alarmSet.all.count >= configuration.maximumAlarms {
+            if !alarmSet.contains(alarm), alarmSet.all.count >= configuration.maxAlarms {
                 throw .tooManyAlarms
             }
             if alarmSet.insert(alarm) {
                 persistence.alarms.insert(alarm)
                 effect = .alarmChanged(member: member, type: type, active: true)
             }
-            if type == .otherHistory { newestCommand = max(newestCommand, Command.Kind.beginHistory.rawValue) }
             listed = [alarm]
         case .deactivate:
             listed = alarmSet.all.filter { $0.member == member && $0.type.onTheWire == type }
@@ -46,11 +42,8 @@ extension StateMachine {
                 effect = .alarmChanged(member: member, type: alarm.type, active: false)
             }
         }
-        var response = ByteWriter(capacity: 0)
-        for alarm in Alarm.onTheWire(listed) {
-            response.nested(2) { alarm.encode(into: &$0) }
-        }
-        return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)
+        let response = Etcdserverpb_AlarmResponse.with { $0.alarms = Alarm.onTheWire(listed).map(\.proto) }
+        return ApplyResult(revision: store.currentRevision, body: response.encoded, effect: effect)
     }
 
     func applyClusterVersion(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {

@@ -126,14 +126,14 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .importTakenOver: "moonraft: another `moonctl migrate` has taken over"
         case .notEmpty: "moonraft: data can only be imported into an empty cluster"
         case .importGap: "moonraft: records are missing before these"
-        case .nameTooLong: "moonraft: the name is longer than \(AuthState.maximumNameBytes) bytes"
+        case .nameTooLong: "moonraft: the name is longer than \(AuthState.maxNameBytes) bytes"
         case .tooManyAlarms: "moonraft: too many alarms"
         case .tooManyMembers: "moonraft: too many members"
         case .responseTooLarge:
             "moonraft: the transaction was applied, but its response is too large"
         case .pluginsChanged: "moonraft: the plugins of the cluster have changed; send the request again"
         case .pluginsTooLarge:
-            "moonraft: the packages of all plugin sets exceed \(PluginState.maximumBytes >> 20) MiB"
+            "moonraft: the packages of all plugin sets exceed \(PluginState.maxBytes >> 20) MiB"
         case .pluginPackageMissing: "moonraft: a package of the plugin set is not in the cluster; push it again"
         case .pluginSetNotFound: "moonraft: there is no such plugin set"
         case .pluginSetOutdated: "moonraft: another plugin set was pushed or activated in the meantime"

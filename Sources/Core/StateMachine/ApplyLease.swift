@@ -2,6 +2,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftWire
 
 extension StateMachine {
     /// - Parameter owner: the user who requests the lease; empty while authentication is off.
@@ -58,20 +59,15 @@ extension StateMachine {
     func applyLeaseCheckpoint(_ body: UnsafeRawBufferPointer, now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
-        var checkpoints: [NumberFields] = []
-        try readFields(body) { (reader, tag) throws(DecodeError) in
-            guard tag.field == 1 else { return try reader.skip(tag) }
-            guard let fields = try? NumberFields(try reader.slice(tag)) else { throw .truncated }
-            checkpoints.append(fields)
-        }
+        let request: Etcdserverpb_LeaseCheckpointRequest = try decodeProto(body)
         var count = 0
-        for checkpoint in checkpoints {
-            if checkpoint[1] == 0 {
-                lessor.advanceClock(milliseconds: checkpoint[2])
+        for checkpoint in request.checkpoints {
+            if checkpoint.id == 0 {
+                lessor.advanceClock(milliseconds: checkpoint.remainingTtl)
                 continue
             }
             let known = lessor.checkpoint(
-                id: checkpoint[1], remainingSeconds: checkpoint[2], now: now)
+                id: checkpoint.id, remainingSeconds: checkpoint.remainingTtl, now: now)
             if known { count += 1 }
         }
         return ApplyResult(

@@ -5,8 +5,8 @@
 // The rules in this file only use replicated state, so every member reaches the same decision. The leader checks before
 // it proposes a change whether that would put the quorum at risk.
 
-import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftWire
 
 extension StateMachine {
     /// All members, sorted by id.
@@ -26,7 +26,7 @@ extension StateMachine {
         case .add(let member):
             if memberByID[member.id] != nil || isRemoved(member.id) { return .memberExists }
             if isPeerURLTaken(member.peerURLs, by: member.id) { return .peerURLExists }
-            return memberByID.count >= configuration.maximumMembers ? .tooManyMembers : nil
+            return memberByID.count >= configuration.maxMembers ? .tooManyMembers : nil
         case .remove(let id):
             return memberByID[id] == nil ? .memberNotFound : nil
         case .promote(let id):
@@ -38,8 +38,12 @@ extension StateMachine {
     /// Checks changes that take effect together. Each one is checked against the membership that the changes before
     /// it leave.
     package func checkMembership(_ changes: [MembershipChange]) -> ApplyError? {
-        let (members, removed) = (memberByID, removedIDs)
-        defer { (memberByID, removedIDs) = (members, removed) }
+        let members = memberByID
+        let removed = removedIDs
+        defer {
+            memberByID = members
+            removedIDs = removed
+        }
         for change in changes {
             if let error = checkMembership(change) { return error }
             make(change)
@@ -120,12 +124,9 @@ extension StateMachine {
         member.peerURLs = asked.peerURLs
         memberByID[asked.id] = member
         persistence.members.insert(asked.id)
-        var response = ByteWriter(capacity: 256)
-        for member in members {
-            response.nested(2) { member.encode(into: &$0) }
-        }
+        let response = Etcdserverpb_MemberUpdateResponse.with { $0.members = members.map(\.proto) }
         return ApplyResult(
-            revision: store.currentRevision, body: response.bytes, effect: .memberUpdated(id: asked.id))
+            revision: store.currentRevision, body: response.encoded, effect: .memberUpdated(id: asked.id))
     }
 
     /// Whether a member other than `id` has one of these URLs.

@@ -69,6 +69,9 @@ package enum ApplyEffect: Equatable, Sendable {
     case importEnded
     /// A restored cluster has got its first revision. All earlier ones are compacted.
     case revisionRaised
+    case featureLevelRaised
+    /// The entry raises the level to a number that only a later release knows. This member must not apply another entry.
+    case featureLevelUnsupported(UInt32)
     /// A member published itself, or its peer URLs were changed.
     case memberUpdated(id: UInt64)
     case membershipChanged([MembershipChange])

@@ -36,7 +36,7 @@ extension StateMachine {
         var rest = path[...]
         carryOut(request, &rest, into: &writer)
         let events = commitWrites(reason: reason(for: origin, otherwise: .transaction))
-        if writer.count > configuration.maximumResponseBytes {
+        if writer.count > configuration.maxResponseBytes {
             // The writes have happened; only the response is dropped.
             return ApplyResult(
                 error: .responseTooLarge, revision: store.currentRevision, events: events)
@@ -145,7 +145,7 @@ extension StateMachine {
             case .range(let range):
                 // Stop reading once the response is too large. Otherwise a transaction with many wide ranges would
                 // exhaust memory, and do so again at every replay of the log.
-                if writer.count > configuration.maximumResponseBytes { continue }
+                if writer.count > configuration.maxResponseBytes { continue }
                 carryOut(range, into: &writer)
                 writer.closeResponse(from: start, field: ResponseField.range)
             case .put(let put):

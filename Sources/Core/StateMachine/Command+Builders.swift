@@ -1,14 +1,16 @@
 import MoonraftKVCodec
+import MoonraftWire
 
-// Builds the commands that the core itself proposes, and those of requests that are not on the hot path.
+// Builds the commands that the core itself proposes, and those whose request a member completes.
 extension Command {
     package static func compact(
         revision: Int64, physical: Bool = false, origin: Origin = .client, caller: Caller? = nil
     ) -> [UInt8] {
-        build(.compact, origin, caller) { writer in
-            writer.int64(1, revision)
-            writer.bool(2, physical)
+        let request = Etcdserverpb_CompactionRequest.with {
+            $0.revision = revision
+            $0.physical = physical
         }
+        return encode(kind: .compact, origin: origin, body: request.encoded, caller: caller)
     }
 
     /// Clients cannot choose this id, so a put with this lease always fails with `leaseNotFound`.
@@ -32,43 +34,45 @@ extension Command {
     package static func leaseCheckpoint(
         _ checkpoints: [(id: Int64, remainingSeconds: Int64)], clockMilliseconds: Int64 = 0
     ) -> [UInt8] {
-        build(.leaseCheckpoint, .core) { writer in
-            // The clock comes first, so that it is correct for the leases that follow.
-            if clockMilliseconds > 0 { writer.nested(1) { $0.int64(2, clockMilliseconds) } }
-            for checkpoint in checkpoints {
-                writer.nested(1) {
-                    $0.int64(1, checkpoint.id)
-                    $0.int64(2, checkpoint.remainingSeconds)
-                }
-            }
+        var request = Etcdserverpb_LeaseCheckpointRequest()
+        // The clock comes first, so that it is correct for the leases that follow.
+        if clockMilliseconds > 0 { request.checkpoints.append(.with { $0.remainingTtl = clockMilliseconds }) }
+        for checkpoint in checkpoints {
+            request.checkpoints.append(
+                .with {
+                    $0.id = checkpoint.id
+                    $0.remainingTtl = checkpoint.remainingSeconds
+                })
         }
+        return encode(kind: .leaseCheckpoint, origin: .core, body: request.encoded)
     }
 
     package static func alarm(
         _ action: AlarmAction, member: UInt64, type: AlarmType?, origin: Origin = .client, caller: Caller? = nil
     ) -> [UInt8] {
-        build(.alarm, origin, caller) { writer in
-            writer.int64(1, Int64(action.rawValue))
-            writer.uint64(2, member)
-            writer.int64(3, Int64(type?.rawValue ?? 0))
+        let request = Etcdserverpb_AlarmRequest.with {
+            $0.action = action
+            $0.memberID = member
+            $0.alarm = type?.proto ?? .none
         }
+        return encode(kind: .alarm, origin: origin, body: request.encoded, caller: caller)
     }
 
     package static func memberUpdate(_ member: Member) -> [UInt8] {
-        build(.memberUpdate, .core) { member.encode(into: &$0) }
+        encode(kind: .memberUpdate, origin: .core, body: member.encoded)
     }
 
     package static func memberURLs(id: UInt64, _ peerURLs: [String], caller: Caller? = nil) -> [UInt8] {
-        build(.memberURLs, .client, caller) {
-            Member(id: id, name: "", peerURLs: peerURLs, clientURLs: []).encode(into: &$0)
-        }
+        let member = Member(id: id, name: "", peerURLs: peerURLs, clientURLs: [])
+        return encode(kind: .memberURLs, body: member.encoded, caller: caller)
     }
 
     package static func clusterVersion(_ version: String) -> [UInt8] {
-        build(.clusterVersion, .core) { $0.raw([UInt8](version.utf8)) }
+        encode(kind: .clusterVersion, origin: .core, body: Array(version.utf8))
     }
 
-    static func build(
+    /// Writes the body directly into the entry. Grants and revocations are frequent.
+    private static func build(
         _ kind: Kind, _ origin: Origin, _ caller: Caller? = nil, _ body: (inout ByteWriter) -> Void
     ) -> [UInt8] {
         var writer = ByteWriter(reusing: encode(kind: kind, origin: origin, body: [], caller: caller))

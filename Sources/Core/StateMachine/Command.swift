@@ -13,46 +13,23 @@
 //   then     with bit 4: a varint with their length, and the additions of plugins (Additions/Additions.swift)
 //   then     the body: one protobuf message, or the bytes of a string
 //
-//   kind  body
-//   1     etcdserverpb.PutRequest
-//   2     etcdserverpb.DeleteRangeRequest
-//   3     etcdserverpb.TxnRequest
-//   4     etcdserverpb.CompactionRequest
-//   5     etcdserverpb.LeaseGrantRequest {1 TTL, 2 ID}, the ID already chosen
-//   6     etcdserverpb.LeaseRevokeRequest {1 ID}; origin core means that the lease expired
-//   7     etcdserverpb.LeaseCheckpointRequest {1 checkpoints* {1 ID, 2 remaining_TTL}}; ID 0 is no lease: it carries
-//         the lease clock forward by that many milliseconds. Version 0.2 ignores it
-//   8     etcdserverpb.AlarmRequest {1 action, 2 memberID, 3 alarm}, the member already resolved
-//   9     etcdserverpb.Member {1 ID, 2 name, 3 peerURLs*, 4 clientURLs*, 5 isLearner}: a member publishes
-//         its name and client URLs
-//   10    the cluster version as text, "3.6.0"
-//   11    etcdserverpb.Member {1 ID, 3 peerURLs*}: new peer URLs for a member
-//   12    etcdserverpb.AuthEnableRequest, empty
-//   13    etcdserverpb.AuthDisableRequest, empty
-//   14    etcdserverpb.AuthUserAddRequest {1 name, 3 options {1 no_password}, 4 hashedPassword}, the hash as bcrypt
-//         writes it; never a password
-//   15    etcdserverpb.AuthUserDeleteRequest {1 name}
-//   16    etcdserverpb.AuthUserChangePasswordRequest {1 name, 3 hashedPassword}
-//   17    etcdserverpb.AuthUserGrantRoleRequest {1 user, 2 role}
-//   18    etcdserverpb.AuthUserRevokeRoleRequest {1 name, 2 role}
-//   19    etcdserverpb.AuthRoleAddRequest {1 name}
-//   20    etcdserverpb.AuthRoleDeleteRequest {1 role}
-//   21    etcdserverpb.AuthRoleGrantPermissionRequest {1 name, 2 perm {1 permType, 2 key, 3 range_end}}
-//   22    etcdserverpb.AuthRoleRevokePermissionRequest {1 role, 2 key, 3 range_end}
-//   23    etcdserverpb.InternalAuthenticateRequest {1 name, 3 simple_token}, and 4 the auth revision at which the
-//         password was checked
-//   24    no command. A member that knows this number knows requirements
-//   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a chunk of a package
-//   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}. A set with an author, a message or the package of a
-//         shadow needs members that know number 32
-//   27    moonraftpb.PluginActivateRequest {1 set, 2 target}
-//   28    {1 activation, 2 member, 3 rejection}: a member has checked a set of plugins
-//   29    {1 activation, 2 absent*, 3 member, 4 rejection}: the leader ends an activation
-//   30    data imported from etcd (Import/ImportStep.swift)
-//   31    no command. A member that knows this number reads databases with checksums, and takes part in repairs
-//   32    no command. A member that knows this number knows additions, and the authors of plugin sets
-//   33    {1 id, 2 time}: the first leader of a history assigns its id (History/HistoryIdentity.swift). A member that
-//         knows this number also knows the alarm `otherHistory`, and compares hashes with origins
+//   kind      body; messages without a package are those of proto/formats/state.proto
+//   1 to 4    etcdserverpb.PutRequest, DeleteRangeRequest, TxnRequest, CompactionRequest
+//   5         etcdserverpb.LeaseGrantRequest, the ID already chosen
+//   6         etcdserverpb.LeaseRevokeRequest; origin core means that the lease expired
+//   7         etcdserverpb.LeaseCheckpointRequest; ID 0 is no lease: it carries the lease clock forward by that many
+//             milliseconds
+//   8         etcdserverpb.AlarmRequest, the member already resolved
+//   9         etcdserverpb.Member: a member publishes its name and client URLs
+//   10        the cluster version as text, "3.6.0"
+//   11        etcdserverpb.Member: new peer URLs for a member
+//   12 to 22  the requests of etcdserverpb.Auth, with a hash as bcrypt writes it and never a password
+//   23        Authenticate
+//   25 to 27  moonraftpb.PluginPutPieceRequest, PluginPutSetRequest, PluginActivateRequest
+//   28, 29    PluginVote, PluginConclusion
+//   30        ImportStep
+//   33        BeginHistory
+//   34        RaiseFeatureLevel
 //
 // An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -109,19 +86,19 @@ package enum Command {
         case pluginConclude = 29
         case importData = 30
         case beginHistory = 33
+        case raiseFeatureLevel = 34
 
-        /// Represents requirements when members report which commands they support. No command has this number.
-        package static let requirements: UInt8 = 24
-        /// Represents checksums in the database, comparisons of running hashes, and repairs. No command has this number.
-        package static let repairs: UInt8 = 31
-        /// Represents what plugins add to commands. No command has this number.
-        package static let additions: UInt8 = 32
-        /// Represents the author and the message of a set of plugins, and the packages of its shadows.
-        package static let pluginSetDetails = additions
-        /// The number of the newest command that this version supports. Members report it to each other.
-        package static var newest: UInt8 { beginHistory.rawValue }
-        /// The newest command that all compatible versions support.
-        package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
+        /// The level that the cluster must have before this command enters its log.
+        package var featureLevel: FeatureLevel {
+            switch self {
+            case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .alarm, .memberUpdate,
+                .clusterVersion, .memberURLs, .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword,
+                .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission,
+                .authenticate, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData:
+                .version05
+            case .beginHistory, .raiseFeatureLevel: .version06
+            }
+        }
     }
 
     /// Who created a command.
@@ -274,16 +251,6 @@ package enum Command {
         withUnsafeBytes(of: activation.littleEndian) { marked.raw($0) }
         marked.bytes.append(contentsOf: entry[headerSize...])
         return marked.bytes
-    }
-
-    /// The command version that a member must support to apply an entry, as a number of `Kind.newest`.
-    package static func knowledge(for entry: [UInt8]) -> UInt8 {
-        guard entry.count >= headerSize else { return 0 }
-        if entry[3] & additionsFlag != 0 { return Kind.additions }
-        if entry[1] == Kind.pluginSet.rawValue, pluginSet(in: entry)?.set.hasDetails == true {
-            return Kind.pluginSetDetails
-        }
-        return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)
     }
 
     /// Adds a tag after the header, with one allocation. The entry must not have a tag yet, and the tag must have

@@ -1,6 +1,8 @@
 // Records whose bytes differ between our buckets and those of etcd's database. All others are equal.
 
+import MoonraftFormats
 import MoonraftKVCodec
+import MoonraftWire
 
 package enum EtcdRecords {
     /// A lease for etcd, which has no lease clock: the remaining time is counted at this moment.
@@ -14,13 +16,13 @@ package enum EtcdRecords {
             // Rounded up, because a lease must not end early. 0 would mean the full time.
             remaining = max(1, remaining - max(0, clock - begin) / 1000)
         }
-        var writer = ByteWriter(capacity: 32)
-        writer.int64(1, lease.id)
-        writer.int64(2, lease.ttlSeconds)
-        writer.int64(3, remaining)
-        // etcd has no field 5 and ignores it.
-        writer.string(5, lease.owner.text)
-        return writer.bytes
+        return Format_Lease.with {
+            $0.id = lease.id
+            $0.ttl = lease.ttlSeconds
+            $0.remainingTtl = remaining
+            // etcd has no such field and ignores it.
+            $0.owner = lease.owner.text
+        }.encoded
     }
 
     /// A user from etcd, with the roles sorted. etcd sorts them the same way, but does not check the order when it

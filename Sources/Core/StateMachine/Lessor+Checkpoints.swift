@@ -109,7 +109,7 @@ extension Lessor {
     private func takeSilent(now: LeaseTime) -> [Lease] {
         var silent: [Lease] = []
         var visits = 0
-        while silent.count < configuration.leaseCheckpointsPerCommand, visits < Self.mostVisits,
+        while silent.count < configuration.leaseCheckpointsPerCommand, visits < Self.maxVisits,
             let entry = unrecorded.min, entry.time <= now
         {
             unrecorded.removeMin()

@@ -9,7 +9,7 @@ import HeapModule
 extension Lessor {
     /// The maximum number of queue entries that one call examines. After a change of leader the leases of all clients
     /// have the same position, and nearly all have been renewed by then.
-    static let mostVisits = 10_000
+    static let maxVisits = 10_000
 
     func renew(_ id: Int64, now: LeaseTime) -> LeaseRenewal {
         guard isPrimary else { return .notLeader }
@@ -40,7 +40,7 @@ extension Lessor {
     /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member is the
     /// leader.
     ///
-    /// The queue does not know of renewals, so this looks at ``mostNextVisits`` leases at most. If more of them have been
+    /// The queue does not know of renewals, so this looks at ``maxNextVisits`` leases at most. If more of them have been
     /// renewed, it can miss one.
     func next(_ limit: Int, now: LeaseTime) -> [EndingLease]? {
         guard isPrimary else { return nil }
@@ -49,7 +49,7 @@ extension Lessor {
         // A heap shows only its minimum, so the visited entries are taken out and put back.
         var visited: [LeaseDeadline] = []
         defer { for entry in visited { expiries.insert(entry) } }
-        while visited.count < Self.mostNextVisits, let entry = expiries.popMin() {
+        while visited.count < Self.maxNextVisits, let entry = expiries.popMin() {
             visited.append(entry)
             // No lease expires before its position in the queue, which includes the grace period.
             if found.count == limit, let last = found.last, last.expiry.adding(milliseconds: grace) <= entry.time {
@@ -68,7 +68,7 @@ extension Lessor {
         }
     }
 
-    private static var mostNextVisits: Int { 256 }
+    private static var maxNextVisits: Int { 256 }
 
     /// Nil when the lease does not exist.
     func keys(of id: Int64, atMost limit: Int) -> LeaseKeys? {
@@ -124,7 +124,7 @@ extension Lessor {
     }
 
     private func nextExpired(now: LeaseTime, _ visits: inout Int) -> Lease? {
-        while visits < Self.mostVisits, pendingWeight < configuration.outstandingLeaseRevokes,
+        while visits < Self.maxVisits, pendingWeight < configuration.outstandingLeaseRevokes,
             let entry = expiries.min, entry.time <= now
         {
             expiries.removeMin()

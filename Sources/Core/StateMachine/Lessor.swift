@@ -69,7 +69,7 @@ final class Lessor {
         throws(ApplyError) -> Int64
     {
         if id == 0 { throw .leaseNotFound }
-        if ttlSeconds > configuration.maximumLeaseTTLSeconds { throw .leaseTTLTooLarge }
+        if ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }
         if leases[id] != nil { throw .leaseExists }
         let ttl = max(ttlSeconds, configuration.minimumLeaseTTLSeconds)
         let lease = Lease(id: id, ttlSeconds: ttl, owner: owner, isShared: isShared, serial: nextSerial())
@@ -129,7 +129,7 @@ final class Lessor {
     func restore(_ record: LeaseRecord) {
         let ttl = min(
             max(record.ttlSeconds, configuration.minimumLeaseTTLSeconds),
-            configuration.maximumLeaseTTLSeconds)
+            configuration.maxLeaseTTLSeconds)
         leases[record.id] = Lease(
             id: record.id, ttlSeconds: ttl, owner: record.owner, isShared: record.isShared, serial: nextSerial(),
             remainingSeconds: min(max(record.remainingSeconds, 0), ttl),

@@ -40,10 +40,9 @@ extension MembershipChange {
         switch self {
         case .add(let member):
             writer.raw([Self.formatVersion, Kind.add.rawValue])
-            Member(
-                id: member.id, name: "", peerURLs: member.peerURLs, clientURLs: [],
-                isLearner: member.isLearner
-            ).encode(into: &writer)
+            let added = Member(
+                id: member.id, name: "", peerURLs: member.peerURLs, clientURLs: [], isLearner: member.isLearner)
+            writer.raw(added.encoded)
         case .remove(let id):
             writer.raw([Self.formatVersion, Kind.remove.rawValue] + Self.littleEndian(id))
         case .promote(let id):

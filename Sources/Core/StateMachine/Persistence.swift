@@ -56,7 +56,7 @@ extension StateMachine {
         var changes: [BucketChange] = []
         changes.reserveCapacity(lessor.changed.count)
         for alarm in persistence.alarms.sorted() {
-            let key = ByteWriter.encode(alarm.encode)
+            let key = alarm.encoded
             changes.append(BucketChange(bucket: .alarm, key: key, value: alarmSet.contains(alarm) ? [] : nil))
         }
         changes.append(contentsOf: auth.changes(since: persistence.frozenAuth))
@@ -103,7 +103,7 @@ extension StateMachine {
         if lessor.clock > 0 {
             changes.append(meta(StateKey.leaseClock, StateBytes.bigEndian(UInt64(lessor.clock))))
         }
-        if newestCommand > 0 { changes.append(meta(StateKey.newestCommand, [newestCommand])) }
+        changes.append(meta(StateKey.featureLevel, [featureLevel.rawValue]))
         if importedFrom != 0 { changes.append(meta(StateKey.importedFrom, StateBytes.bigEndian(importedFrom))) }
         if importing != persistence.frozenImport {
             changes.append(
@@ -111,15 +111,15 @@ extension StateMachine {
             persistence.frozenImport = importing
         }
         if timers != persistence.frozenTimers {
-            changes.append(meta(StateKey.timers, timers.stored))
+            changes.append(meta(StateKey.timers, timers.encoded))
             persistence.frozenTimers = timers
         }
         if history != persistence.frozenHistory {
-            changes.append(meta(StateKey.history, history.stored))
+            changes.append(meta(StateKey.history, history.encoded))
             persistence.frozenHistory = history
         }
         if termStarts != persistence.frozenTermStarts {
-            changes.append(meta(StateKey.termStarts, termStarts.stored))
+            changes.append(meta(StateKey.termStarts, termStarts.encoded))
             persistence.frozenTermStarts = termStarts
         }
         if origin != persistence.frozenOrigin {

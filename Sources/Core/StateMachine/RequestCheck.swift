@@ -60,7 +60,7 @@ package enum RequestCheck {
             if tag.field == 3 { counts.failure += 1 }
         }
         let left = maxOps - max(counts.compare, counts.success, counts.failure)
-        if left < 0 || depth == maximumTxnNesting { return left < 0 }
+        if left < 0 || depth == maxTxnNesting { return left < 0 }
         return containsField(txn, 2...3) { operation in
             containsField(operation, 4...4) { hasTooManyOperations($0, maxOps: left, depth: depth + 1) }
         }

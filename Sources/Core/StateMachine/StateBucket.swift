@@ -9,8 +9,7 @@
 //   meta             finishedCompactRev               the same; written with the last deletes of a compaction
 //   meta             leaseClock                       8 bytes big endian: milliseconds; absent while 0
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
-//   meta             newestCommand                    1 byte: what a member must know to apply the log (Command.swift);
-//                                                     absent while every release does
+//   meta             newestCommand                    1 byte: the feature level (FeatureLevel.swift)
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           Additions/TimerState.swift; absent until a timer has run
 //   meta             history                          History/HistoryIdentity.swift; absent in data from before 0.6
@@ -61,7 +60,8 @@ package enum StateKey {
     /// The lease clock in milliseconds, 8 bytes big endian; absent while it is 0. Field 4 of the records in bucket
     /// `lease` refers to it.
     package static let leaseClock = "leaseClock"
-    package static let newestCommand = "newestCommand"
+    /// The name is that of release 0.5, which wrote lower numbers than its level, or none.
+    package static let featureLevel = "newestCommand"
     package static let timers = "timers"
     /// The state of a migration from etcd.
     package static let importing = "import"

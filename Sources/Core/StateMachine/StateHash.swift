@@ -32,22 +32,22 @@ extension StateMachine {
             }
         }
         for alarm in alarms {
-            writer.nested(7) { alarm.encode(into: &$0) }
+            writer.message(7, alarm.encoded)
         }
         for member in members {
-            writer.nested(8) { member.encode(into: &$0) }
+            writer.message(8, member.encoded)
         }
         writer.string(9, clusterVersion ?? "")
         writer.uint64(10, UInt64(recordsHash()))
         for id in removedMembers { writer.uint64(11, id) }
         writer.int64(12, lessor.clock)
         writer.nested(13) { auth.encode(into: &$0) }
-        if !plugins.isUnused { writer.nested(14) { plugins.encode(into: &$0) } }
-        writer.uint64(15, UInt64(newestCommand))
+        if !plugins.isUnused { writer.message(14, plugins.hashedBytes) }
+        writer.uint64(15, UInt64(featureLevel.rawValue))
         if let importing { writer.message(16, importing.stored) }
         writer.uint64(17, importedFrom)
-        writer.data(18, timers.stored)
-        writer.data(19, history.stored)
+        writer.data(18, timers.encoded)
+        writer.data(19, history.encoded)
         return Self.fold(writer.bytes)
     }
 

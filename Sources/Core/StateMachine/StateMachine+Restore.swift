@@ -8,6 +8,8 @@ package enum RestoreError: Error, Equatable, Sendable {
     case badRecord(Revision)
     /// The records contradict the revisions in `meta`.
     case badRevisions
+    /// Nothing is wrong with the data.
+    case newerData(UnsupportedFeatureLevel)
 }
 
 extension StateMachine {
@@ -26,7 +28,7 @@ extension StateMachine {
         auth = AuthState()
         plugins = PluginState()
         timers = TimerTable()
-        newestCommand = 0
+        featureLevel = .oldest
         appliedIndex = 0
         appliedTerm = 0
         confState = []
@@ -50,31 +52,29 @@ extension StateMachine {
         from buckets: some StateReader, contents: StoreContents? = nil, activate: () -> Void = {}
     ) throws(RestoreError) {
         precondition(appliedIndex == 0, "restore into a state machine at \(appliedIndex)")
-        var failure: RestoreError?
-        func read(
-            _ bucket: StateBucket,
-            _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
-        ) throws(RestoreError) {
-            buckets.forEach(in: bucket) { key, value in
-                if failure == nil, !body(key, value) {
-                    failure = .badBucket(bucket, key: [UInt8](key))
-                }
-            }
-            if let failure { throw failure }
-        }
+        let meta = try restoreMeta(from: buckets)
+        try restoreCluster(from: buckets)
+        try restoreUsers(from: buckets)
+        try buckets.read(.plugins) { key, value in plugins.read(key, value) }
+        persistence.frozenPlugins = plugins
+        try restoreRecords(contents, meta, activate: activate)
+    }
 
+    private func restoreMeta(from buckets: some StateReader) throws(RestoreError) -> StoredMeta {
         var meta = StoredMeta()
-        try read(.meta) { key, value in
+        var levelNumber: UInt32 = 0
+        try buckets.read(.meta) { key, value in
             switch String(decoding: key, as: UTF8.self) {
             case StateKey.leaseClock:
                 guard let clock = StateBytes.number(value).flatMap({ Int64(exactly: $0) }) else { return false }
                 lessor = Lessor(configuration: configuration, clock: clock)
-            case StateKey.newestCommand:
+            case StateKey.featureLevel:
                 guard value.count == 1 else { return false }
-                newestCommand = value[0]
+                levelNumber = UInt32(value[0])
             case StateKey.timers:
-                guard let table = try? TimerTable(stored: value) else { return false }
-                (timers, persistence.frozenTimers) = (table, table)
+                guard let table = try? TimerTable(value) else { return false }
+                timers = table
+                persistence.frozenTimers = table
             case StateKey.importing:
                 guard let state = ImportState(stored: value) else { return false }
                 importing = state
@@ -85,6 +85,11 @@ extension StateMachine {
             }
             return true
         }
+        guard levelNumber <= configuration.supportedFeatureLevel.rawValue else {
+            throw .newerData(UnsupportedFeatureLevel(number: levelNumber))
+        }
+        // Only this level can raise the revision that a restore owes.
+        featureLevel = max(FeatureLevel(atMost: levelNumber), meta.history.owesRevision ? .version06 : .oldest)
         appliedIndex = meta.appliedIndex
         appliedTerm = meta.appliedTerm
         confState = meta.confState
@@ -96,48 +101,59 @@ extension StateMachine {
         persistence.frozenHistory = history
         persistence.frozenTermStarts = meta.termStarts
         persistence.frozenOrigin = origin
-        try read(.lease) { _, value in
+        return meta
+    }
+
+    /// Leases, alarms and members.
+    private func restoreCluster(from buckets: some StateReader) throws(RestoreError) {
+        try buckets.read(.lease) { _, value in
             guard let record = try? LeaseRecord(value) else { return false }
             lessor.restore(record)
             return true
         }
-        try read(.alarm) { key, _ in
+        try buckets.read(.alarm) { key, _ in
             guard let alarm = try? Alarm(key) else { return false }
             _ = alarmSet.insert(alarm)
             return true
         }
-        try read(.members) { _, value in
+        try buckets.read(.members) { _, value in
             guard let member = try? Member(value) else { return false }
             memberByID[member.id] = member
             return true
         }
-        try read(.membersRemoved) { key, _ in
+        try buckets.read(.membersRemoved) { key, _ in
             guard let id = StateBytes.id(fromHex: key) else { return false }
             removedIDs.insert(id)
             return true
         }
-        try read(.cluster) { key, value in
+        try buckets.read(.cluster) { key, value in
             if String(decoding: key, as: UTF8.self) == StateKey.clusterVersion {
                 guard let version = Self.checkedVersion(value) else { return false }
                 clusterVersion = version
             }
             return true
         }
-        try read(.auth) { key, value in auth.read(key, value) }
-        try read(.authRoles) { _, value in
+    }
+
+    private func restoreUsers(from buckets: some StateReader) throws(RestoreError) {
+        try buckets.read(.auth) { key, value in auth.read(key, value) }
+        try buckets.read(.authRoles) { _, value in
             guard let role = try? AuthRole(value) else { return false }
             auth.set(role)
             return true
         }
-        try read(.authUsers) { _, value in
+        try buckets.read(.authUsers) { _, value in
             guard let user = try? AuthUser(value) else { return false }
             auth.set(user)
             return true
         }
         persistence.frozenAuth = auth
         appliedAuth.update(auth)
-        try read(.plugins) { key, value in plugins.read(key, value) }
-        persistence.frozenPlugins = plugins
+    }
+
+    private func restoreRecords(_ contents: StoreContents?, _ meta: StoredMeta, activate: () -> Void)
+        throws(RestoreError)
+    {
         persistence.frozenImport = importing
         // Sealed before the records can be read, and opened after they have been replaced.
         if importing != nil { store.seal(true) }
@@ -161,5 +177,18 @@ extension StateMachine {
         persistence.frozenIndex = appliedIndex
         persistence.frozenConfState = confState
         persistence.frozenFinishedCompactRevision = store.finishedCompactRevision
+    }
+}
+
+extension StateReader {
+    /// - Parameter body: returns whether the pair is sound.
+    fileprivate func read(
+        _ bucket: StateBucket, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
+    ) throws(RestoreError) {
+        var failure: RestoreError?
+        forEach(in: bucket) { key, value in
+            if failure == nil, !body(key, value) { failure = .badBucket(bucket, key: [UInt8](key)) }
+        }
+        if let failure { throw failure }
     }
 }

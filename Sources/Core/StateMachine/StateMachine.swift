@@ -23,9 +23,8 @@ package final class StateMachine {
     /// The version that the cluster has agreed on, such as "3.6.0"; nil before the first agreement.
     package internal(set) var clusterVersion: String?
 
-    /// The command version that a member must support to apply the log up to here, as a number of
-    /// `Command.Kind.newest`; 0 if every release does. Users and roles do not count here, see `newestCommandInUse`.
-    package internal(set) var newestCommand: UInt8 = 0
+    /// What a member must support to apply the log from here on.
+    package internal(set) var featureLevel = FeatureLevel.oldest
 
     /// Users and roles.
     package internal(set) var auth = AuthState()
@@ -113,7 +112,8 @@ package final class StateMachine {
         precondition(
             index > appliedIndex && term >= appliedTerm,
             "entry \(index) of term \(term) applied after \(appliedIndex) of term \(appliedTerm)")
-        (hasReadDamage, hasFailedOnDamage) = (false, false)
+        hasReadDamage = false
+        hasFailedOnDamage = false
         appliedIndex = index
         appliedTerm = term
     }
@@ -146,6 +146,7 @@ package final class StateMachine {
         case .clusterVersion: try applyClusterVersion(command.body)
         case .memberURLs: try applyMemberURLs(command.body)
         case .beginHistory: try applyBeginHistory(command.body)
+        case .raiseFeatureLevel: try applyRaiseFeatureLevel(command.body)
         case .authenticate: try applyAuthenticate(command.body)
         case .importData: try applyImport(command.body, now: now)
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,

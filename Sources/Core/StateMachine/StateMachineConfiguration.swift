@@ -12,13 +12,13 @@ package struct StateMachineConfiguration: Sendable {
     /// to the election timeout.
     package var minimumLeaseTTLSeconds: Int64 = 1
     /// Longer TTLs are rejected. Replicated.
-    package var maximumLeaseTTLSeconds: Int64 = 9_000_000_000
+    package var maxLeaseTTLSeconds: Int64 = 9_000_000_000
     /// Largest response of a transaction in bytes. Above it, further ranges are not read and the response is an error.
-    package var maximumResponseBytes = TxnReader.maximumResponseBytes
+    package var maxResponseBytes = TxnReader.maxResponseBytes
     /// The maximum number of active alarms. Needed because a client can name any member id. Replicated.
-    package var maximumAlarms = 1024
+    package var maxAlarms = 1024
     /// The maximum number of members, including learners. Replicated.
-    package var maximumMembers = 64
+    package var maxMembers = 64
 
     /// How long after its end a lease is revoked. Clients that renew at the last moment rely on this, because etcd
     /// only looks for expired leases twice a second.
@@ -35,6 +35,9 @@ package struct StateMachineConfiguration: Sendable {
     package var leaseCheckpointsPerCommand = 1000
 
     package static let defaultQuotaBytes: Int64 = 2 * 1024 * 1024 * 1024
+
+    /// The simulator and tests lower this to act as an earlier release.
+    package var supportedFeatureLevel = FeatureLevel.newest
 
     package init() {}
 

@@ -45,8 +45,8 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(Self.revision(value), &finishedCompactRevision)
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
-        case StateKey.history: return Self.take(HistoryIdentity(stored: value), &history)
-        case StateKey.termStarts: return Self.take(TermStarts(stored: value), &termStarts)
+        case StateKey.history: return Self.take(try? HistoryIdentity(value), &history)
+        case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
         case StateKey.origin: return Self.take(StateBytes.number(value), &origin)
         default: break
         }
@@ -79,11 +79,11 @@ package struct StoredMeta: Equatable, Sendable {
             meta(
                 StateKey.forcedMembershipIndex,
                 forcedMembershipIndex == 0 ? nil : StateBytes.bigEndian(forcedMembershipIndex)),
-            meta(StateKey.history, history == HistoryIdentity() ? nil : history.stored),
+            meta(StateKey.history, history == HistoryIdentity() ? nil : history.encoded),
             meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin)),
             meta(StateKey.scheduledCompactRevision, revision(scheduledCompactRevision)),
             meta(StateKey.appliedTerm, StateBytes.bigEndian(appliedTerm)),
-            meta(StateKey.termStarts, termStarts == TermStarts() ? nil : termStarts.stored),
+            meta(StateKey.termStarts, termStarts == TermStarts() ? nil : termStarts.encoded),
         ]
     }
 }
@@ -98,12 +98,12 @@ extension StateKey {
 package enum StoredState {
     /// The change that adds or updates a member.
     package static func member(_ member: Member) -> BucketChange {
-        BucketChange(bucket: .members, key: StateBytes.hex(member.id), value: ByteWriter.encode(member.encode))
+        BucketChange(bucket: .members, key: StateBytes.hex(member.id), value: member.encoded)
     }
 
     /// The change that activates an alarm.
     package static func alarm(_ alarm: Alarm) -> BucketChange {
-        BucketChange(bucket: .alarm, key: ByteWriter.encode(alarm.encode), value: [])
+        BucketChange(bucket: .alarm, key: alarm.encoded, value: [])
     }
 
     /// The change that deletes a member.

@@ -10,7 +10,7 @@ package enum TxnReader {
     /// Another attempt is only needed when a compaction overtakes the pinned revision.
     static let chunkedAttempts = 2
     /// Largest response in bytes. Transactions that go through the log have the same limit.
-    static let maximumResponseBytes = 256 << 20
+    static let maxResponseBytes = 256 << 20
     /// Keys per chunk of a comparison over a range.
     static let compareChunkKeys: Int64 = 1000
 
@@ -108,7 +108,7 @@ package enum TxnReader {
         let responseStart = writer.count
         writer.bool(2, succeeded)
         for case .range(var range) in operations {
-            if writer.count - responseStart > maximumResponseBytes { throw .responseTooLarge }
+            if writer.count - responseStart > maxResponseBytes { throw .responseTooLarge }
             if range.revision <= 0 { range.revision = look.revision }
             let start = writer.count
             writer.innerHeader(revision: look.revision)

@@ -49,7 +49,8 @@ struct WriteSet {
                 case .put(let put): puts.append(KeySlice(put.key))
                 case .deleteRange(let delete): deletes.append(delete)
                 case .txn(let txn):
-                    let (success, failure) = (Branch(txn.success, &keys), Branch(txn.failure, &keys))
+                    let success = Branch(txn.success, &keys)
+                    let failure = Branch(txn.failure, &keys)
                     nested.append(success.count <= failure.count ? (success, failure) : (failure, success))
                     count += success.count + failure.count
                 case .range, .none: break
@@ -116,7 +117,8 @@ struct WriteSet {
 
     /// The position of the first key that is not before `key`.
     private func position(_ key: KeySlice) -> Int {
-        var (low, high) = (0, keys.count)
+        var low = 0
+        var high = keys.count
         while low < high {
             let middle = (low + high) / 2
             if keys[middle] < key { low = middle + 1 } else { high = middle }
@@ -144,7 +146,8 @@ struct WriteSet {
     }
 
     private func isCovered(_ position: Int) -> Bool {
-        var (node, sum) = (position + 1, Int32(0))
+        var node = position + 1
+        var sum = Int32(0)
         while node > 0 {
             sum += tree[node]
             node -= node & -node

@@ -1,5 +1,6 @@
 // Checks passwords on a separate thread, because bcrypt is slow by design.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -11,7 +12,7 @@ package final class CredentialWorker: Sendable {
         /// A login has entered `logins`.
         case login
         case replace(PluginSet)
-        case retire(UnsafeTransfer<HookChain>)
+        case retire(Handover<HookChain>)
         case stop
     }
 
@@ -24,7 +25,7 @@ package final class CredentialWorker: Sendable {
     /// for a read index first.
     package func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
-        let box = UnsafeTransfer(
+        let box = Handover(
             PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
         let handle = OwnedThread(name: "credentials") { [self] in run(set, box.value) }
         thread.withLock { $0 = handle }
@@ -41,7 +42,7 @@ package final class CredentialWorker: Sendable {
     func replace(_ set: PluginSet) { jobs.post(.replace(set)) }
 
     /// Runs the `shutdown` hooks of an event loop's old VMs, because they may be slow, too.
-    func retire(_ chain: HookChain) { jobs.post(.retire(UnsafeTransfer(chain))) }
+    func retire(_ chain: HookChain) { jobs.post(.retire(Handover(chain))) }
 
     package func stop() {
         jobs.post(.stop)

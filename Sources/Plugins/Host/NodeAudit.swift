@@ -79,9 +79,15 @@ package final class NodeAudit: Sendable {
     func record(of event: NodeLogEvent) -> AuditRecord? {
         let (rpc, member): (RPCKind, Member)
         switch event {
-        case .memberAdded(let added, by: .automatic): (rpc, member) = (.memberAdd, added)
-        case .memberPromoted(let promoted, by: .automatic): (rpc, member) = (.memberPromote, promoted)
-        case .memberRemoved(let removed, by: .automatic): (rpc, member) = (.memberRemove, removed)
+        case .memberAdded(let added, by: .automatic):
+            rpc = .memberAdd
+            member = added
+        case .memberPromoted(let promoted, by: .automatic):
+            rpc = .memberPromote
+            member = promoted
+        case .memberRemoved(let removed, by: .automatic):
+            rpc = .memberRemove
+            member = removed
         default: return nil
         }
         let urls = JSONValue.array(member.peerURLs.map { .string($0) })
@@ -117,7 +123,8 @@ package final class NodeAudit: Sendable {
 
     /// The record of a replacement that is about to happen.
     func record(of change: PolicyChange, from old: PluginSet, to new: PluginSet) -> AuditRecord {
-        let (set, activation) = (new.shared?.set ?? 0, new.shared?.activation ?? 0)
+        let set = new.shared?.set ?? 0
+        let activation = new.shared?.activation ?? 0
         let details: AuditRecord.Details = [
             ("set", .counter(set)), ("previous_set", .counter(old.shared?.set ?? 0)),
             ("activation", .counter(activation)), ("bindings", new.auditedBindings),
@@ -155,7 +162,10 @@ extension AuditRecord {
         var record = self
         record.stage = .completed
         record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
-        if let problem { (record.code, record.message) = (Int(RPCCode.failedPrecondition.rawValue), problem) }
+        if let problem {
+            record.code = Int(RPCCode.failedPrecondition.rawValue)
+            record.message = problem
+        }
         return record
     }
 }

@@ -2,11 +2,13 @@
 
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftLogging
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
+import MoonraftRPC
 import MoonraftStateMachine
 import Synchronization
 
@@ -29,14 +31,14 @@ package final class PluginThread: Sendable {
         /// Encoded lines of such records, for plugins that leave the encoding to the event loops.
         case lines(AuditLines)
         /// A record that a request waits for.
-        case record(AuditRecord, @Sendable (String?) -> Void)
+        case record(AuditRecord, @Sendable (RPCStatus?) -> Void)
         /// A record that the node made itself.
         case own(AuditRecord)
         case events
         case collect(@Sendable () -> Void)
         /// The callback gets nil, or the reason why the old set continues. It returns false if the new set is no longer
         /// wanted.
-        case replace(UnsafeTransfer<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
+        case replace(Handover<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
         case stop
     }
 
@@ -106,7 +108,7 @@ package final class PluginThread: Sendable {
             node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
             fatal: fatal)
         watch(plugins, deliveries)
-        let box = UnsafeTransfer((plugins: plugins, deliveries: deliveries, view: view))
+        let box = Handover((plugins: plugins, deliveries: deliveries, view: view))
         let handle = OwnedThread(name: "plugins") { [self] in
             run(box.value.plugins, box.value.deliveries, box.value.view)
         }
@@ -114,9 +116,9 @@ package final class PluginThread: Sendable {
     }
 
     /// Builds the VMs of a set on the calling thread, so that no request waits for their `init`.
-    func prepare(_ set: PluginSet) throws(PluginError) -> UnsafeTransfer<EventHooks> {
+    func prepare(_ set: PluginSet) throws(PluginError) -> Handover<EventHooks> {
         let jobs = jobs
-        return UnsafeTransfer(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
+        return Handover(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
     }
 
     /// Returns false if the thread is stalled. The records that wait for it are then lost.
@@ -147,8 +149,8 @@ package final class PluginThread: Sendable {
     }
 
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
-    /// written, or an error message.
-    package func audit(_ record: AuditRecord, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
+    /// written, or the status for the client.
+    package func audit(_ record: AuditRecord, _ done: @escaping @Sendable (RPCStatus?) -> Void) -> Bool {
         offer(.record(record, done), bytes: record.byteCount, urgent: true)
     }
 
@@ -187,7 +189,7 @@ package final class PluginThread: Sendable {
 
     /// Replaces the plugin set. If that fails, the old one continues. `failed` then gets the error, on the plugin thread.
     func replace(
-        _ plugins: UnsafeTransfer<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void
+        _ plugins: Handover<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void
     ) {
         jobs.post(
             .replace(plugins, change) { problem in
@@ -197,7 +199,7 @@ package final class PluginThread: Sendable {
     }
 
     /// Replaces the plugin set and waits. If that fails or the thread stalls, the old one continues, and this throws.
-    func replace(_ plugins: UnsafeTransfer<EventHooks>, _ change: PolicyChange) throws {
+    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange) throws {
         let replacement = Replacement()
         jobs.post(.replace(plugins, change, replacement.finish))
         while replacement.isPending {
@@ -345,7 +347,7 @@ package final class PluginThread: Sendable {
         let receipt: EventHooks.AuditReceipt
         let stage: AuditRecord.Stage
         /// The callback of the waiting request.
-        var waiting: (@Sendable (String?) -> Void)?
+        var waiting: (@Sendable (RPCStatus?) -> Void)?
 
     }
 
@@ -360,9 +362,9 @@ package final class PluginThread: Sendable {
         for receipt in receipts {
             switch flush.outcome(receipt.receipt) {
             case .written: receipt.waiting?(nil)
-            case .failed(let text):
+            case .failed(let status):
                 if receipt.stage == .completed { counters.withLock { $0.auditGaps += 1 } }
-                receipt.waiting?(text)
+                receipt.waiting?(status)
             }
         }
         receipts.removeAll(keepingCapacity: true)

@@ -1,6 +1,7 @@
 // The plugins of a node: the loaded set, the plugin thread, the thread that checks passwords, and the tokens.
 
 import Logging
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
@@ -36,7 +37,7 @@ package final class PolicyEngine: Sendable {
     /// The number of event loops that have a ``PolicyGate``.
     package let gateCount = Atomic(0)
     /// VMs of the current set that their event loops have not taken yet.
-    private let spareChains = Mutex([UnsafeTransfer<HookChain>]())
+    private let spareChains = Mutex([SpareChain]())
     /// When revisions were written.
     package let times: WriteTimes
     /// Identifies this run of the process in audit records.
@@ -139,8 +140,8 @@ package final class PolicyEngine: Sendable {
         /// The generation of the set that it can replace.
         package let generation: UInt64
         /// The VMs for the plugin thread, and for each event loop.
-        package let events: UnsafeTransfer<EventHooks>
-        let chains: [UnsafeTransfer<HookChain>]
+        package let events: Handover<EventHooks>
+        let chains: [SpareChain]
     }
 
     /// Loads and checks a set without replacing the current one.
@@ -154,7 +155,9 @@ package final class PolicyEngine: Sendable {
             previous: old)
         return Loaded(
             set: set, generation: generation, events: try thread.prepare(set),
-            chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in UnsafeTransfer(HookChain(set)) })
+            chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in
+                SpareChain(set: set, chain: Handover(HookChain(set)))
+            })
     }
 
     /// Starts the plugins of a new shared set as a dry run.
@@ -192,8 +195,8 @@ package final class PolicyEngine: Sendable {
         let set = holder.current
         if old.set === set { return old }
         worker.retire(old)
-        let spare = spareChains.withLock { $0.last?.value.set === set ? $0.popLast() : nil }
-        return spare?.value ?? HookChain(set)
+        let spare = spareChains.withLock { $0.last?.set === set ? $0.popLast() : nil }
+        return spare?.chain.value ?? HookChain(set)
     }
 
     /// The loaded plugins as a JSON array, for operators.
@@ -275,4 +278,10 @@ extension WriteTimes {
     package func written(_ revision: Int64) -> (after: Double?, before: Double) {
         written(revision, now: Double(wallClockNanoseconds()) / 1e9)
     }
+}
+
+/// Lua VMs that were built beforehand, for the first event loop that needs those of this set.
+struct SpareChain: Sendable {
+    let set: PluginSet
+    let chain: Handover<HookChain>
 }

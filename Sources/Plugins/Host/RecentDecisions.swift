@@ -19,9 +19,9 @@ package final class RecentDecisions: Sendable {
 
     /// A busy member decides thousands of times a second, which nobody can read. Rejections have a separate limit,
     /// because operators look for them.
-    private static let maximumAllowed = 25
-    private static let maximumOthers = 75
-    private static let maximumTextBytes = 512
+    private static let maxAllowed = 25
+    private static let maxOthers = 75
+    private static let maxTextBytes = 512
 
     private struct State {
         var batch = Batch()
@@ -46,7 +46,7 @@ package final class RecentDecisions: Sendable {
             for decision in decisions {
                 let isAllowed = decision.verdict == .allow
                 let others = state.batch.decisions.count - state.allowed
-                guard isAllowed ? state.allowed < Self.maximumAllowed : others < Self.maximumOthers else {
+                guard isAllowed ? state.allowed < Self.maxAllowed : others < Self.maxOthers else {
                     state.batch.more += 1
                     continue
                 }
@@ -57,9 +57,9 @@ package final class RecentDecisions: Sendable {
                 row.hook = decision.hook.name
                 row.verdict = decision.verdict.name
                 let text = decision.detail?.text ?? ""
-                row.text = String(decoding: text.utf8.prefix(Self.maximumTextBytes), as: UTF8.self)
+                row.text = String(decoding: text.utf8.prefix(Self.maxTextBytes), as: UTF8.self)
                 row.call = "\(request.rpc.name)"
-                row.key = request.ops.first.map { Data($0.key.prefix(Self.maximumTextBytes)) } ?? Data()
+                row.key = request.ops.first.map { Data($0.key.prefix(Self.maxTextBytes)) } ?? Data()
                 row.user = identity.user
                 row.peer = identity.peer
                 row.microseconds = UInt64(decision.microseconds)

@@ -6,6 +6,7 @@
 
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
@@ -58,7 +59,8 @@ package final class SharedPlugins: Sendable {
         engine.thread.follow(state.withLock { $0.cluster })
         engine.required.store(state.withLock { $0.cluster.activation }, ordering: .releasing)
         work.round()
-        let handle = OwnedThread(name: "shared-plugins") { [self] in
+        let handle = OwnedThread(name: "shared-plugins") { [self, handover = Handover(work)] in
+            let work = handover.value
             var items: [Void] = []
             while true {
                 wakeUps.take(into: &items, deadline: monotonicNanoseconds() &+ Self.tickNanoseconds)
@@ -129,9 +131,8 @@ package final class SharedPlugins: Sendable {
 
     // MARK: The thread
 
-    /// The work that runs outside the replica's turns. Confined to one thread at a time.
-    private final class Work: @unchecked Sendable {
-        // Unchecked: the starting thread makes the first round, all others run on the thread of `owner`.
+    /// The work that runs outside the replica's turns. The starting thread makes the first round, and hands it over.
+    private final class Work {
         private unowned let owner: SharedPlugins
         private var reported: UInt64
         private var retry: (activation: UInt64, at: UInt64) = (0, 0)

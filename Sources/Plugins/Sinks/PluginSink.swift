@@ -8,11 +8,11 @@ package struct SinkOptions: Sendable, Equatable {
     package var target = SinkTarget.file
     /// Of a file: relative, below the sink directory. Otherwise the sink's name, unique in its binding.
     package var path: String
-    package var maximumBytes = 64 << 20
+    package var maxBytes = 64 << 20
     /// Seconds after which a file is rotated; 0: never.
-    package var maximumAge = 0.0
+    package var maxAge = 0.0
     /// Old files that are kept.
-    package var maximumFiles = 10
+    package var maxFiles = 10
     package var mode: UInt32 = 0o600
     package var sync = Sync.batch
     package var isChained = false

@@ -106,9 +106,8 @@ package struct SyslogFormat {
     /// The longest line that fits into a message.
     package let room: Int
 
-    /// - Parameter maximumBytes: the limit for a message including its header.
-    package init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maximumBytes: Int)
-    {
+    /// - Parameter maxBytes: the limit for a message including its header.
+    package init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maxBytes: Int) {
         self.facility = facility
         self.severity = severity
         self.isLocal = isLocal
@@ -118,7 +117,7 @@ package struct SyslogFormat {
             isLocal
             ? " \(Self.word(program, 48))[\(getpid())]: "
             : " \(Self.word(host, 255)) \(Self.word(program, 48)) \(getpid()) \(Self.word(messageID, 32)) - "
-        room = maximumBytes - Self.startBytes - origin.utf8.count
+        room = maxBytes - Self.startBytes - origin.utf8.count
     }
 
     package func add(_ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer) {
@@ -137,7 +136,8 @@ package struct SyslogFormat {
 
     /// `Jan  2 15:04:05`. The server never sets a locale, so the month is in English.
     private static func localTime(_ seconds: Double) -> String {
-        var (time, parts) = (time_t(seconds), tm())
+        var time = time_t(seconds)
+        var parts = tm()
         var text = [CChar](repeating: 0, count: 32)
         localtime_r(&time, &parts)
         _ = strftime(&text, text.count, "%b %e %H:%M:%S", &parts)

@@ -25,7 +25,8 @@ package final class SinkSequence {
             guard let number = Int64(text.dropLast()), (0..<Int64.max / 2).contains(number) else {
                 throw SinkError("\(path): not a sequence number; remove the file to start again at 1")
             }
-            (last, saved) = (number, number)
+            last = number
+            saved = number
         } else {
             try file.replace(String(decoding: Self.text(0), as: UTF8.self))
         }

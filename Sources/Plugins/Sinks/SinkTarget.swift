@@ -24,7 +24,7 @@ package struct DeliveryOptions: Sendable, Equatable {
     /// records cannot.
     package var isSpooled = false
     /// Bytes that may wait in files.
-    package var maximumSpool = 256 << 20
+    package var maxSpool = 256 << 20
     package var tls = SinkTLS()
 
     package init() {}

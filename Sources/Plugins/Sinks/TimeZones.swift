@@ -5,8 +5,8 @@ import Synchronization
 package final class TimeZones: Sendable {
     package static let shared = TimeZones(directory: "/usr/share/zoneinfo")
 
-    private static let maximumZones = 64
-    private static let maximumFileBytes = 256 << 10
+    private static let maxZones = 64
+    private static let maxFileBytes = 256 << 10
     private let directory: String
     private let known = Mutex([String: TimeZoneRules]())
 
@@ -18,11 +18,11 @@ package final class TimeZones: Sendable {
         if let rules = known.withLock({ $0[name] }) { return rules }
         guard Self.isName(name),
             let file = try? FileReading.read(
-                "\(directory)/\(name)", maximum: Self.maximumFileBytes, followLinks: true),
+                "\(directory)/\(name)", maximum: Self.maxFileBytes, followLinks: true),
             let rules = TimeZoneRules(file)
         else { return nil }
         known.withLock { known in
-            if known.count >= Self.maximumZones { known.removeAll() }
+            if known.count >= Self.maxZones { known.removeAll() }
             known[name] = rules
         }
         return rules

@@ -102,23 +102,8 @@ package enum LuaTypes {
 
             """,
         "id": identityFields,
-        "rec": requestFields + operationFields + identityFields + """
-            ---@field id string
-            ---@field stage "decided"|"completed"
-            ---@field time number
-            ---@field code integer
-            ---@field message string?
-            ---@field allowed boolean
-            ---@field branch "success"|"failure"?
-            ---@field deleted integer
-            ---@field result_revision integer
-            ---@field term integer
-            ---@field index integer
-            ---@field hooks_us integer
-                ---@field raft_us integer
-                ---@field total_us integer
-
-            """,
+        "rec": requestFields + operationFields + identityFields
+            + RecordField.all.map { "---@field \($0.name) \($0.luaType)\n" }.joined(),
         "cred": """
         ---@field kind "password"|"token"
         ---@field user string?

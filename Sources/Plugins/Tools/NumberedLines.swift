@@ -24,7 +24,8 @@ final class NumberedLines {
             }
             do {
                 guard let more = try reader.next() else { return nil }
-                (lines, start) = (more, 0)
+                lines = more
+                start = 0
             } catch {
                 throw PluginError(file: "\(path):\(number + 1)", message: error.message)
             }

@@ -98,9 +98,8 @@ extension Checker {
 
     /// Checks the keys of scripts at a revision, whether or not a client learns of its entry.
     private func checkScriptKeys(at revision: Int64) {
-        let (counter, ticks) = (
-            history.version(of: ScriptWrite.counter, at: revision), history.version(of: ScriptWrite.ticks, at: revision)
-        )
+        let counter = history.version(of: ScriptWrite.counter, at: revision)
+        let ticks = history.version(of: ScriptWrite.ticks, at: revision)
         for version in [counter, ticks].compactMap(\.self) {
             require(
                 version.value == ScriptWrite.text(version.version),

@@ -51,7 +51,9 @@ extension Simulation {
         guard let (dialler, own) = self.process(peer.id, peer.run) else { return }
         var hello = hello(of: acceptor, process)
         switch refusal {
-        case .otherCluster: (hello.peer, hello.isOfOtherCluster) = (target, true)
+        case .otherCluster:
+            hello.peer = target
+            hello.isOfOtherCluster = true
         case .removed:
             guard acceptor.id == target || hello.peerInfo.knowsLaterMembership(than: own.replica.peerInfo) else {
                 break
@@ -69,7 +71,8 @@ extension Simulation {
         process.admitted.insert(peer)
         addLink(to: peer.id, acceptor, process)
         guard let (dialler, own) = self.process(peer.id, peer.run), let link = own.link(to: acceptor.id) else { return }
-        (link.run, link.heardAt) = (acceptor.run, now)
+        link.run = acceptor.run
+        link.heardAt = now
         post(.reachable(acceptor.id), to: dialler)
         resendHello(on: link, dialler, own)
     }

@@ -38,9 +38,9 @@ extension Simulation {
     }
 
     /// Notices broken connections and dials again, as long as the process runs.
-    func tendLinks(_ id: NodeID, _ run: Int) {
+    func checkLinks(_ id: NodeID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
-        schedule(.tendLinks(id, run: run), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
+        schedule(.checkLinks(id, run: run), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
         for link in process.links where member.process === process && !process.isPaused {
             if isBroken(link, of: member) { close(link, of: member) }
             resendHello(on: link, member, process)

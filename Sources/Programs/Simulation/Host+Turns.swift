@@ -66,6 +66,7 @@ extension Simulation {
         for case .databaseDamaged(let reason, _) in effects.logEvents {
             strict?.require(member.backend.state.needsRepair || member.isDamaged, "member \(member.id): \(reason)")
         }
+        for case .featureLevelRaised in effects.logEvents { checkFeatureLevel(raisedBy: process.replica) }
         for case .repairFinished in effects.logEvents { repairs += 1 }
         for effect in effects.handshakes where member.process === process { perform(effect, member, process) }
         guard member.process === process else { return }
@@ -88,8 +89,8 @@ extension Simulation {
         }
         for pending in effects.responses {
             guard let waiter = pending.waiter as? OperationWaiter else { continue }
-            checker.require(!waiter.isAnswered, "operation \(waiter.number) gets two responses")
-            waiter.isAnswered = true
+            let wasAnswered = waiter.isAnswered.exchange(true, ordering: .relaxed)
+            checker.require(!wasAnswered, "operation \(waiter.number) gets two responses")
             responded(waiter.number, pending.response, member, process)
         }
         if let pending = effects.commit { enqueue(.commit(pending), member, process) }

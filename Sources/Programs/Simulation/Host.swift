@@ -14,15 +14,16 @@ extension Simulation {
         guard member.fate == .alive, !member.isRunning, !member.isHeldDown else { return }
         member.run += 1
         let clockOffset = hostRandom.within(0...1_000 * second)
+        let release = chooseRelease()
         // The node may also keep a file with damaged records, but that is the same as damage directly after the start.
         if !member.backend.state.damaged.isEmpty { member.loseDatabase() }
         let machine = StateMachine(
             store: MVCCStore(configuration: storeConfiguration),
-            reader: BackendStateRecordReader(member.backend), configuration: machineConfiguration)
+            reader: BackendStateRecordReader(member.backend), configuration: machineConfiguration(release))
         do {
             let recovered = try Recovered(
                 machine: machine, host: SimulatedRecoveryHost(member: member), disk: member.disk,
-                options: recoveryOptions(member, now: now + clockOffset))
+                options: recoveryOptions(member, release, now: now + clockOffset))
             let process = MemberProcess(
                 recovered, reader: BackendStateRecordReader(member.backend), clockOffset: clockOffset)
             guard process.replica.raft.id == member.id else {
@@ -69,7 +70,7 @@ extension Simulation {
         }
         askBeforeServing(member, process)
         scheduleTurn(member, process)
-        schedule(.tendLinks(member.id, run: member.run), after: knobs.tick)
+        schedule(.checkLinks(member.id, run: member.run), after: knobs.tick)
         connectOthers(to: member)
     }
 
@@ -93,8 +94,9 @@ extension Simulation {
         return configuration
     }
 
-    private var machineConfiguration: StateMachineConfiguration {
+    private func machineConfiguration(_ release: Release) -> StateMachineConfiguration {
         var configuration = StateMachineConfiguration()
+        if release == .previous { configuration.supportedFeatureLevel = .oldest }
         // Short enough that leases of a few seconds get checkpoints.
         configuration.leaseCheckpointIntervalMilliseconds = 1_500
         configuration.leaseRevokeRetryMilliseconds = 1_000
@@ -102,7 +104,7 @@ extension Simulation {
         return configuration
     }
 
-    private func recoveryOptions(_ member: SimulatedMember, now: Nanoseconds) -> RecoveryOptions {
+    private func recoveryOptions(_ member: SimulatedMember, _ release: Release, now: Nanoseconds) -> RecoveryOptions {
         var raft = RaftConfiguration(id: member.id)
         raft.electionTicks = knobs.electionTicks
         raft.heartbeatTicks = knobs.heartbeatTicks
@@ -130,6 +132,7 @@ extension Simulation {
         replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.
         replica.joinWaitMilliseconds = 40_000
+        if release == .held { replica.maxFeatureLevel = .oldest }
         replica.wantedMembers = pod(of: member)?.wanted
         var options = RecoveryOptions(
             beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers),

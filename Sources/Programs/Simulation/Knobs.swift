@@ -51,6 +51,9 @@ struct Knobs {
     // The members.
     var turnDelay: ClosedRange<Nanoseconds>
 
+    /// Until then, members start with the previous release or hold the feature level back; nil if none does.
+    var upgradeEnd: Nanoseconds?
+
     // The clients.
     var clients: Int
     var keys: Int
@@ -118,6 +121,7 @@ struct Knobs {
         changesMembership = random.chance(600)
         breaksDisks = random.chance(300)
         emptiesDisks = random.chance(400)
+        upgradeEnd = random.chance(250) ? random.within(1...10) * faultInterval : nil
     }
 
     var electionTimeout: Nanoseconds { tick * UInt64(electionTicks) }

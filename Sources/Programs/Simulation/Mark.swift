@@ -16,6 +16,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Histories.
     case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherHistoryAlarm,
         revisionRaised
+    // Releases.
+    case upgradeEnded
     // Hashes.
     case outvoted, corruptAlarm, shrinkVerified, shrinkFindsDamage
 }

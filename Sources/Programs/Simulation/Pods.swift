@@ -38,7 +38,8 @@ extension Simulation {
         }
         guard let member = pod.member else { return askToJoin(pod) }
         if member.fate != .alive {
-            (pod.member, pod.former) = (nil, member.remains)
+            pod.member = nil
+            pod.former = member.remains
         } else if let replica = member.process?.replica, replica.peerInfo.isStopping, replica.mayStop || isQuiet {
             post(.stop, to: member)
         }

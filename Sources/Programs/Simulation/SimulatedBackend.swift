@@ -6,11 +6,11 @@ import MoonraftMVCC
 import MoonraftStateMachine
 
 /// A record whose bytes stay in place while anything refers to them.
-final class BackendRecord: @unchecked Sendable {
-    // Unchecked: never changed after `init`.
+final class BackendRecord: Sendable {
     let revision: Revision
     let isTombstone: Bool
-    let bytes: UnsafeRawBufferPointer
+    // Unsafe: nothing writes to them after `init`.
+    nonisolated(unsafe) let bytes: UnsafeRawBufferPointer
 
     init(_ revision: Revision, _ isTombstone: Bool, _ source: UnsafeRawBufferPointer) {
         self.revision = revision

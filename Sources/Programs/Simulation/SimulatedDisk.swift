@@ -25,7 +25,8 @@ final class SimulatedDisk: Disk {
 
         func noteChange(to source: UnsafeRawBufferPointer, at start: Int) {
             // Whole words, because this runs for every write.
-            var (first, end) = (0, source.count & ~7)
+            var first = 0
+            var end = source.count & ~7
             while end > 0, source.loadUnaligned(fromByteOffset: end - 8, as: UInt64.self) == 0 { end -= 8 }
             bytes.withUnsafeBytes { old in
                 while first < end,

@@ -7,6 +7,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import Synchronization
 
 /// A job of the log writer. Jobs run in order.
 enum LogJob {
@@ -174,10 +175,9 @@ final class SimulatedMember {
 }
 
 /// Receives the response to one operation. Called once, or never if the process ends.
-final class OperationWaiter: ResponseWaiter, @unchecked Sendable {
-    // Unchecked: the simulation runs on one thread.
+final class OperationWaiter: ResponseWaiter {
     let number: UInt64
-    var isAnswered = false
+    let isAnswered = Atomic(false)
 
     init(number: UInt64) { self.number = number }
 

@@ -30,5 +30,10 @@ final class SimulatedPod {
     var address: Address { Address(index + 1) }
     var hasData: Bool { member != nil || former != nil }
 
-    func loseVolume() { (member, former, setAside, formation) = (nil, nil, [], nil) }
+    func loseVolume() {
+        member = nil
+        former = nil
+        setAside = []
+        formation = nil
+    }
 }

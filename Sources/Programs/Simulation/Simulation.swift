@@ -19,7 +19,7 @@ enum SimulationEvent {
     /// A process tries to connect to another member.
     case dial(from: NodeID, run: Int, to: NodeID)
     /// A process looks after its connections.
-    case tendLinks(NodeID, run: Int)
+    case checkLinks(NodeID, run: Int)
     /// A process may ask the peers that its settings name.
     case survey(NodeID, run: Int)
     case logDone(NodeID, run: Int)
@@ -194,7 +194,7 @@ package final class Simulation {
         case .wake(let id, let run): wake(id, run)
         case .deliver(let message, let run): deliver(message, run)
         case .dial(let from, let run, let to): dial(from: from, run: run, to: to)
-        case .tendLinks(let id, let run): tendLinks(id, run)
+        case .checkLinks(let id, let run): checkLinks(id, run)
         case .survey(let id, let run): repeatSurvey(id, run)
         case .logDone(let id, let run): logDone(id, run)
         case .backendDone(let id, let run): backendDone(id, run)

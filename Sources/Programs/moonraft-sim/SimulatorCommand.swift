@@ -10,7 +10,7 @@ struct SimulatorCommand: ParsableCommand {
         commandName: "moonraft-sim", abstract: "Run clusters of real replicas with simulated clock, network and disks.")
 
     private static let defaultOperations = 400
-    private static let maximumOperations = 1_000_000
+    private static let maxOperations = 1_000_000
 
     @Option(help: "One seed.")
     var seed: UInt64 = 1
@@ -78,7 +78,7 @@ struct SimulatorCommand: ParsableCommand {
             free(lastWords)
             lastWords = strdup("seed \(seed) trapped; replay: \(replayCommand(seed))\n")
             let result = Simulation.run(
-                seed: seed, operations: min(self.operations, Self.maximumOperations), trace: trace)
+                seed: seed, operations: min(self.operations, Self.maxOperations), trace: trace)
             runs += 1
             marks.add(run: result.marks)
             operations += result.operations

@@ -26,7 +26,8 @@ struct ConfigurationWatch {
     /// - Parameter isMember: a member accepts only another size. A file that is half written could name other members.
     /// - Returns: whether `loaded` has changed.
     mutating func update(isMember: Bool) -> Bool {
-        let (now, old) = (monotonicNanoseconds(), loaded.configuration)
+        let now = monotonicNanoseconds()
+        let old = loaded.configuration
         guard old.cluster.isManaged, let file = loaded.file, now &- checkedAt >= Self.intervalNanoseconds else {
             return false
         }

@@ -25,7 +25,9 @@ struct Etcdutl: ParsableCommand {
 
     /// Go's cobra takes the flags of a subcommand before its name, and also `-wjson` and `-w=json`.
     static func normalized(_ arguments: [String]) -> [String] {
-        var (operands, flags, rest) = ([String](), [String](), arguments[...])
+        var operands = [String]()
+        var flags = [String]()
+        var rest = arguments[...]
         while let word = rest.first, word != "--" {
             rest.removeFirst()
             if !word.hasPrefix("-") {

@@ -22,9 +22,10 @@ extension NodeOptions {
         clientURLs = settings.clients.advertise.map(\.description)
         ownPeerURLs = initialMembers.first { $0.name == name }?.peerURLs ?? []
         replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
-        replica.maximumLearners = settings.cluster.maximumLearners
+        replica.maxLearners = settings.cluster.maxLearners
         replica.bootstrapWaitMilliseconds = settings.cluster.bootstrapWait.milliseconds
         replica.wantedMembers = settings.cluster.wantedMembers
+        replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
         replica.awaitsMigration = settings.cluster.awaitsMigration
         // With managed membership, only a formation may found a cluster.
         joinsExisting = settings.cluster.initialState == .existing || settings.cluster.isManaged
@@ -70,7 +71,7 @@ extension NodeOptions {
         // then, too.
         let slow = settings.log.slowRequest.limit
         replica.lateNanoseconds = slow < 5_000_000 ? 0 : slow / 2
-        maxEntryBytes = settings.limits.maximumRequestBytes + Requirement.maximumBytes + 1024
+        maxEntryBytes = settings.limits.maxRequestBytes + Requirement.maxBytes + 1024
         tokenLifetimeNanoseconds = UInt64(settings.auth.tokenSeconds) * 1_000_000_000
     }
 }
@@ -101,15 +102,15 @@ extension BackupOptions {
 extension APIOptions {
     init(_ settings: NodeConfiguration) {
         self.init()
-        maxRequestBytes = settings.limits.maximumRequestBytes
-        maxTxnOps = settings.limits.maximumTransactionOperations
+        maxRequestBytes = settings.limits.maxRequestBytes
+        maxTxnOps = settings.limits.maxTransactionOperations
         // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
         minimumLeaseTTLSeconds = Int64(
             (3 * settings.raft.electionTimeout.milliseconds / 2 + 999) / 1000)
         quotaBytes = settings.storage.quotaBytes.map { Int64($0) }
         progressNotifyNanoseconds = settings.watch.progressNotifyInterval.nanoseconds
         eventQueueLength = settings.limits.eventBusQueue
-        maxResponseBytes = settings.limits.maximumResponseBytes
+        maxResponseBytes = settings.limits.maxResponseBytes
         slowRequestNanoseconds = settings.log.slowRequest.limit
         servesCallDurations = settings.metrics.level == .extensive
         passwordCost = settings.auth.bcryptCost
@@ -129,7 +130,7 @@ extension APIOptions {
 extension RPCServerConfiguration {
     init(_ settings: NodeConfiguration) {
         self.init(
-            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maximumRequestBytes,
+            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes,
             streamBufferBytes: settings.watch.streamBufferBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
     }

@@ -1,5 +1,6 @@
 import Logging
 import MoonraftPeering
+import MoonraftReplica
 import MoonraftSettings
 import MoonraftTLS
 import MoonraftTOML
@@ -63,7 +64,7 @@ final class PeerTLS: Sendable {
         var transport = TLSTransport(side == .accepting ? .server : .client, on: threads) { credentials.newest() }
         if case .dialling(let host) = side { transport.host = host }
         transport.rejected = { rejection in
-            channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRejection("TLS: \(Self.text(rejection))"))
+            channel.pipeline.fireUserInboundEventTriggered(Self.explained(rejection))
         }
         let handler = transport.makeHandler()
         guard checksHosts, side == .accepting else { return PeerSecurity(handlers: [handler]) }
@@ -77,10 +78,15 @@ final class PeerTLS: Sendable {
     }
 
     /// OpenSSL prefixes the peer's alert with `tlsv1 alert` or similar.
-    private static func text(_ rejection: TLSRejection) -> String {
+    private static func explained(_ rejection: TLSRejection) -> PeerSecurityRejection {
         let text = rejection.description
-        guard let alert = text.firstRange(of: " alert ") else { return text }
-        return "the other side ended the handshake: \(text[alert.upperBound...])"
+        guard let alert = text.firstRange(of: " alert ").map({ text[$0.upperBound...] }) else {
+            return PeerSecurityRejection(
+                "TLS: \(text)", etcdLine: rejection.reason == .certificate ? .certificateRejected : nil)
+        }
+        let concernsCertificate = ["bad certificate", "unknown ca"].contains { alert.hasPrefix($0) }
+        return PeerSecurityRejection(
+            "TLS: the other side ended the handshake: \(alert)", etcdLine: concernsCertificate ? .badCertificate : nil)
     }
 
     private struct NoCertificates: Error, CustomStringConvertible {

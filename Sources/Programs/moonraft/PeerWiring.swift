@@ -48,7 +48,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         rates = plugins.environment.rates
         rates.setMembers(node.members.count)
         var identity = Self.identity(settings)
-        (identity.plugins, identity.pluginDigest) = (plugins.fingerprints, Self.digest(of: plugins))
+        identity.plugins = plugins.fingerprints
         identity.clusterID = node.clusterID
         identity.memberID = node.memberID
         identity.peerInfo = node.peerInfo
@@ -72,16 +72,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
             clusterToken: settings.cluster.initialToken)
     }
 
-    /// The ids of the plugins, each with the start of its package's digest. Only members before 0.3.0 use this.
-    private static func digest(of plugins: PluginSet) -> String {
-        plugins.own
-            .map { "\($0.id)=\($0.package.digest.dropFirst("sha256:".count).prefix(16))" }
-            .sorted().joined(separator: ",")
-    }
-
     func setPlugins(_ plugins: PluginSet) {
         agreement.changed(plugins)
-        current?.setPlugins(plugins.fingerprints, digest: Self.digest(of: plugins))
+        current?.setPlugins(plugins.fingerprints)
     }
 
     /// The history of this member's data; nil while it has none.
@@ -172,12 +165,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
     }
 
     func receivedHello(_ peer: PeerIdentity) {
-        var plugins = peer.plugins
-        if plugins.isEmpty {
-            // Members before 0.3.0 only send the packages, as `NAME=DIGEST,…`.
-            plugins = peer.pluginDigest.split(separator: ",").map { String($0).replacing("=", with: " files=") }
-        }
-        agreement.reported(by: peer.memberID, name: peer.shownName, plugins)
+        agreement.reported(by: peer.memberID, name: peer.shownName, peer.plugins)
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
         backups.received(peer.backups, from: peer.memberID, at: Int64(time(nil)))
@@ -231,6 +219,6 @@ extension PeerConfiguration {
         maxSnapshotBytes = UInt64(settings.storage.mapBytes)
         // An append holds entries of up to 1 MiB in total, or one larger entry. The same applies to a forwarded
         // batch.
-        maxFrameBytes = max(maxFrameBytes, settings.limits.maximumRequestBytes * 2 + (8 << 20))
+        maxFrameBytes = max(maxFrameBytes, settings.limits.maxRequestBytes * 2 + (8 << 20))
     }
 }

@@ -165,7 +165,8 @@ final class RunningNode {
 
     /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.
     func waitUntilDispensable(_ watch: inout ConfigurationWatch, _ signals: SignalWaiter) {
-        let (limit, begin) = (loaded.configuration.cluster.stopWait.nanoseconds, monotonicNanoseconds())
+        let limit = loaded.configuration.cluster.stopWait.nanoseconds
+        let begin = monotonicNanoseconds()
         guard limit > 0 else { return }
         node.announceStop()
         var hasReported = false
@@ -222,6 +223,7 @@ final class RunningNode {
                 "index": node.usesSavedIndex ? "saved" : "rebuilt",
                 "plugins": "\(plugins.set.plugins.map { "\($0.id):\($0.mode.rawValue)" }.joined(separator: ","))",
             ])
+        for line in [EtcdLogLine.published, .capabilitiesEnabled] { eventLogger.report(.etcdLine(line)) }
     }
 
     /// Loads the plugins from the file again. If anything is wrong, the old set stays.

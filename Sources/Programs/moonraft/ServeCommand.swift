@@ -41,16 +41,17 @@ struct ServeCommand: ParsableCommand {
         let signals = SignalWaiter([SIGTERM, SIGINT, SIGHUP, SignalWaiter.wakeUp])
         let output = try LogOutput(outputs: settings.log.outputs)
         let logger = Logger(label: "moonraft") { label in
-            let handler = StructuredLogHandler(
+            StructuredLogHandler(
                 label: label, level: settings.log.level, format: settings.log.format, output: output)
-            return Moonraft.invokedName == "etcd" ? EtcdLogLines(handler) : handler
         }
         for warning in loaded.warnings { logger.warning("\(warning)") }
         for note in loaded.notes { logger.info("\(note)") }
         let manager = ServiceManager(environment: ProcessInfo.processInfo.environment, logger: logger)
         signal(SIGPIPE, SIG_IGN)
         raiseDescriptorLimit()
-        let eventLogger = EventLogger { line, member in logger.log(line, member: member) }
+        let eventLogger = EventLogger { [isNamedEtcd = Moonraft.invokedName == "etcd"] line, member in
+            if isNamedEtcd || !line.isInEtcdsWords { logger.log(line, member: member) }
+        }
 
         // End the process at once when there is no safe way to continue. After such an error nothing may be
         // acknowledged, because it may not be durable.

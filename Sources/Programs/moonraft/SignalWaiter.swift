@@ -5,7 +5,8 @@ struct SignalWaiter {
     /// Other threads send this to end a wait.
     static let wakeUp = SIGUSR1
     /// Waits between checks that a client or a person waits for, and between all others. In nanoseconds.
-    static let (shortWait, longWait) = (20_000_000, 500_000_000)
+    static let shortWait = 20_000_000
+    static let longWait = 500_000_000
 
     private var set = sigset_t()
 

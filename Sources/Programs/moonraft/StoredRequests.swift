@@ -37,7 +37,7 @@ extension PolicyStoreView {
     func forEachKey(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
         var from: [UInt8] = [0]
         while true {
-            let page = range(from, [0], limit: 100, maximumBytes: .max, keysOnly: false)
+            let page = range(from, [0], limit: 100, maxBytes: .max, keysOnly: false)
             for record in page.keys {
                 var op = PluginOp(kind: .put, key: record.key, value: record.value)
                 op.lease = record.lease

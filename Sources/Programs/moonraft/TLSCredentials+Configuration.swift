@@ -41,7 +41,8 @@ extension TLSCredentials {
         let signsItself = given.isAutomatic && !given.isGiven
         if signsItself {
             let made = try AutomaticCertificate(use, loaded)
-            (given.certificate, given.key) = (made.certificate, made.key)
+            given.certificate = made.certificate
+            given.key = made.key
         }
         var options = try TLSContext.Options(side, loaded)
         options.protocols = protocols
@@ -79,8 +80,8 @@ extension TLSContext.Options {
             throw loaded.failure("tls.cipher-suites", "unexpected TLS cipher suite \"\(error.name)\"")
         }
         minimumVersion = rules.minimumVersion == .tls13 || ciphers.isOnlyFor13 ? .tls13 : .tls12
-        maximumVersion = TLSContext.Version(rawValue: rules.maximumVersion.rawValue)
-        if minimumVersion == .tls13, maximumVersion == .tls12 {
+        maxVersion = TLSContext.Version(rawValue: rules.maxVersion.rawValue)
+        if minimumVersion == .tls13, maxVersion == .tls12 {
             throw loaded.failure("tls.cipher-suites", "names no suite for TLS1.2, the newest version allowed")
         }
     }

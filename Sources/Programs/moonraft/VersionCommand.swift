@@ -22,7 +22,8 @@ struct VersionCommand: ParsableCommand {
         commit            \(String(cString: moonraft_commit()))
         oldest peer       \(ProductVersion.lowestPeer)
         peer protocol     \(PeerTransport.protocolVersion)
-        commands          format \(Command.formatVersion), newest \(Command.Kind.newest)
+        commands          format \(Command.formatVersion)
+        feature levels    \(FeatureLevel.oldest) to \(FeatureLevel.newest)
         data directory    log \(WAL.formatVersion), database \(Backend.formatVersion)
         snapshots         database \(Backend.formatVersion)
         """

@@ -49,16 +49,19 @@ final class WaitingMember: Sendable {
         defer { try? directory.close() }
         let removed = RemovedMember(in: directory)
         let formerCluster = removed.clusterID() ?? unusable?.cluster
-        (identity.clusterID, identity.asksToJoin) = (formerCluster ?? 0, true)
+        identity.clusterID = formerCluster ?? 0
+        identity.asksToJoin = true
         var formation = Formation(
             JoinRequest(id: Self.randomID(), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
             formerCluster: formerCluster)
         // Each configuration gets its own ports and certificates, because a correction of them may end the wait.
         while true {
-            let (loaded, cluster) = (watch.loaded, watch.loaded.configuration.cluster)
+            let loaded = watch.loaded
+            let cluster = watch.loaded.configuration.cluster
             formation.wanted = cluster.wantedMembers ?? formation.wanted
             if cluster.initialState == .existing { formation.forbidFounding() }
-            (identity.memberID, identity.peerInfo.wanted) = (formation.request.id, formation.wanted.summary)
+            identity.memberID = formation.request.id
+            identity.peerInfo.wanted = formation.wanted.summary
             let outcome = try withPorts(loaded, identity, directory) { requester in
                 started()
                 return try ask(requester, as: identity, &formation, &watch, signals)
@@ -126,7 +129,8 @@ final class WaitingMember: Sendable {
                     "joining the cluster as a learner", metadata: ["cluster": "\(String(clusterID, radix: 16))"])
                 return .formed(.learner(clusterID: clusterID, memberID: identity.memberID, members: members))
             case .wait(let obstacle):
-                let (reason, now) = ("\(obstacle)", monotonicNanoseconds())
+                let reason = "\(obstacle)"
+                let now = monotonicNanoseconds()
                 let isNew = status.withLock { exchange(&$0, with: reason) } != reason
                 if isNew || now &- reportedAt > Self.reminderInterval {
                     logger.log(level: isNew ? .info : .warning, "waiting to join", metadata: ["reason": "\(reason)"])

@@ -7,6 +7,7 @@ import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftReplica
+import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -19,20 +20,12 @@ package final class APIServer: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let node: Node
     private let options: APIOptions
-    private let loops: Loops
     private let rangeThread: RangeThread
     private let rangeThreadHandle: OwnedThread
     private let passwords: PasswordThread
     private let policy: PolicyEngine?
     private let console: ConsoleFeed?
     private let metricsServer = Mutex<RPCServer?>(nil)
-
-    /// The services by loop index. Each is used only on its own event loop.
-    private final class Loops: @unchecked Sendable {
-        // Unchecked: written only during setup.
-        var all: [APILoop] = []
-        var problem: (any Error)?
-    }
 
     /// Builds all services. The node must be open and not started.
     package init(
@@ -45,8 +38,7 @@ package final class APIServer: Sendable {
         self.options = options
         self.policy = policy
         group = MultiThreadedEventLoopGroup(numberOfThreads: loopCount)
-        let loops = Loops()
-        self.loops = loops
+        let problem = NIOLockedValueBox<(any Error)?>(nil)
         let rangeThread = RangeThread(node: node, fatal: fatal)
         self.rangeThread = rangeThread
         rangeThreadHandle = rangeThread.start()
@@ -75,18 +67,18 @@ package final class APIServer: Sendable {
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
                     collector, admin, reporter)
-                loops.all.append(served)
                 loop.userState = served
                 loop.loginPolicy = served.path
                 return served.services()
             } catch {
-                loops.problem = error
+                problem.withLockedValue { $0 = error }
                 return LoopServices(routes: RouteTable([]))
             }
         }
-        if let problem = loops.problem { throw problem }
-        collector.loops = rpc.loops
-        console?.loops = rpc.loops
+        if let problem = problem.withLockedValue({ $0 }) { throw problem }
+        let loops = rpc.loops
+        collector.loops.withLock { $0 = loops }
+        console?.loops.withLock { $0 = loops }
     }
 
     /// Receivers of the replica's responses, one for each event loop.
@@ -113,9 +105,9 @@ package final class APIServer: Sendable {
     /// A second server on the same loops that serves only `/metrics` and the health pages. It is for scrapers that must
     /// not have access to the data.
     package func makeMetricsServer() throws -> RPCServer {
-        let loops = loops
+        let loops = rpc.loops
         let server = try RPCServer(group: group, configuration: rpc.configuration) { loop in
-            guard let served = loops.all.first(where: { $0.context.loop.index == loop.index }) else {
+            guard let served = loops[loop.index].userState as? APILoop else {
                 preconditionFailure("no services on loop \(loop.index)")
             }
             loop.loginPolicy = NoLoginPolicy()
@@ -134,8 +126,8 @@ package final class APIServer: Sendable {
         try metricsServer.withLock { $0 }?.close()
         try rpc.drainAndClose()
         for loop in rpc.loops {
-            try loop.eventLoop.submit { [loops] in
-                loop.batch { loops.all.first { $0.context.loop === loop }?.stopWaiting() }
+            try loop.eventLoop.submit {
+                loop.batch { (loop.userState as? APILoop)?.stopWaiting() }
             }.wait()
         }
         console?.stop()

@@ -185,7 +185,8 @@ package final class BoltFile {
         let start = page * UInt64(pageBytes)
         let header = try window.bytes(at: start, count: pageBytes, place)
         let overflow = UInt64(header.number(12, as: UInt32.self))
-        let (kind, count) = (header.number(8, as: UInt16.self), Int(header.number(10, as: UInt16.self)))
+        let kind = header.number(8, as: UInt16.self)
+        let count = Int(header.number(10, as: UInt16.self))
         guard header.number(0) == page else { throw BackendFileError(place, "has the number of another page") }
         guard overflow < pageCount - page else { throw BackendFileError(place, "is longer than the file") }
         guard overflow < unvisited else {
@@ -224,7 +225,8 @@ package final class BoltFile {
         let heads = (0..<count).map { Head(list, $0) }
         for (index, head) in heads.enumerated() {
             let first = BoltFormat.headerBytes + index * BoltFormat.elementBytes + Int(head.position)
-            let (keyBytes, valueBytes) = (Int(head.keyBytes), Int(head.valueBytes))
+            let keyBytes = Int(head.keyBytes)
+            let valueBytes = Int(head.valueBytes)
             guard head.flags <= 1, first >= free, keyBytes > 0, keyBytes <= BoltFormat.maxKeyBytes,
                 valueBytes <= BoltFormat.maxValueBytes, first + keyBytes + valueBytes <= size
             else { throw BackendFileError(place, "element \(index) does not lie within its page") }

@@ -5,7 +5,8 @@ import MoonraftStateMachine
 /// How long log entries took to apply, by kind and by success (`etcd_server_apply_duration_seconds`). Only the
 /// thread that runs the replica's turn writes here.
 package final class ApplyDurations: Sendable {
-    private let histograms = (0...(Int(Command.Kind.newest) * 2 + 1)).map { _ in
+    private static let maxKind = Command.Kind.allCases.map { Int($0.rawValue) }.max() ?? 0
+    private let histograms = (0...(maxKind * 2 + 1)).map { _ in
         // The same buckets as etcd (server/etcdserver/metrics.go).
         DurationHistogram(HistogramBuckets(start: 0.0001, factor: 2, count: 20))
     }

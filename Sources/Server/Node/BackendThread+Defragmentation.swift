@@ -24,10 +24,8 @@ extension BackendThread {
     /// The maximum number of deletions recorded during a rebuild (64 MB).
     private static let maxNotedDeletions = 4_000_000
 
-    /// The format for the next rebuild. Checksums are added only when all members can read them in a snapshot.
-    var wantsChecksums: Bool {
-        backend.configuration.checksums && (backend.hasChecksums || status.allSupportRepairs.load(ordering: .relaxed))
-    }
+    /// The format for the next rebuild.
+    var wantsChecksums: Bool { backend.configuration.checksums }
 
     /// Rebuilds the file. The new file holds every commit queued before this call and every commit made during the
     /// rebuild.
@@ -36,7 +34,7 @@ extension BackendThread {
     func defragment(
         report: @escaping LogEventHandler, _ done: @escaping @Sendable (DefragmentationOutcome) -> Void
     ) {
-        performSurely { [self] backend in
+        performWithoutLimit { [self] backend in
             do {
                 let before = try backend.sizes()
                 let checksums = wantsChecksums
@@ -51,7 +49,7 @@ extension BackendThread {
                 status.isDefragmenting.store(true, ordering: .relaxed)
                 let thread = OwnedThread(name: "defragment", nice: OwnedThread.bulkNice) { [self] in
                     let failure = copyRecords(rebuild, directory)
-                    performSurely { [self] _ in
+                    performWithoutLimit { [self] _ in
                         let outcome = finish(rebuild, failure)
                         status.isDefragmenting.store(false, ordering: .relaxed)
                         if outcome == .done {
@@ -73,7 +71,7 @@ extension BackendThread {
 
     /// Ends the rebuild early, even if it is still queued.
     func interruptDefragmentation() {
-        performSurely { [self] _ in rebuildNotes.withLock { $0?.isInterrupted = true } }
+        performWithoutLimit { [self] _ in rebuildNotes.withLock { $0?.isInterrupted = true } }
     }
 
     /// Stops a running rebuild and waits for its thread. Called before the backend thread stops.
@@ -92,7 +90,8 @@ extension BackendThread {
     private func copyRecords(_ rebuild: BackendRebuild, _ directory: String) -> DefragmentationOutcome? {
         do {
             while true {
-                let (start, applied) = (monotonicNanoseconds(), status.appliedIndex.load(ordering: .relaxed))
+                let start = monotonicNanoseconds()
+                let applied = status.appliedIndex.load(ordering: .relaxed)
                 let notes = rebuildNotes.withLock { ($0?.isInterrupted ?? true, $0?.deleted.count ?? 0) }
                 if notes.0 { return .interrupted }
                 if notes.1 > Self.maxNotedDeletions {

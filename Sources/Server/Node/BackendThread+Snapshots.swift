@@ -23,11 +23,7 @@ extension BackendThread {
                 // The completion must not keep the snapshot, which would pin it until the receiver has responded.
                 let bytes = snapshot.byteCount
                 for request in requests {
-                    guard request.readsChecksums || !backend.hasChecksums else {
-                        report(.note(.warning, Self.oldReleaseAdvice(request.name)))
-                        ended(request.to, .failed)
-                        continue
-                    }
+
                     var message = request.message
                     message.body = .snapshot(metadata)
                     let begun = monotonicNanoseconds()
@@ -51,11 +47,6 @@ extension BackendThread {
         for request in requests { ended(request.to, .failed) }
     }
 
-    private static func oldReleaseAdvice(_ member: MemberName) -> String {
-        "member \(String(member.id, radix: 16)) needs a snapshot, but its release cannot read a database with checksums; "
-            + "upgrade it, or set storage.checksums to false on the other members"
-    }
-
     /// Replaces the backend's file by a received one. Readers keep the old state until the replica activates the
     /// new one, so records and index change together.
     func installNow(
@@ -76,7 +67,7 @@ extension BackendThread {
                         state: BackendStateReader(reader: state, fatal: fatal), contents: contents
                     ) { [self] in
                         replacement.activate()
-                        performSurely { [self] backend in
+                        performWithoutLimit { [self] backend in
                             backend.releaseReplaced()
                             publishSizes()
                         }

@@ -81,7 +81,7 @@ final class BackendThread: Sendable {
     }
 
     /// Like `perform`, but always queues `body`.
-    func performSurely(_ body: @escaping @Sendable (Backend) -> Void) { jobs.post(.perform(body)) }
+    func performWithoutLimit(_ body: @escaping @Sendable (Backend) -> Void) { jobs.post(.perform(body)) }
 
     /// Waits until everything queued before this call is done.
     func drain() {
@@ -166,9 +166,7 @@ extension Damage {
 }
 
 /// Reads the state buckets at start or from an installed snapshot.
-struct BackendStateReader: StateReader, @unchecked Sendable {
-    // Unchecked: one thread creates it and hands it to the thread that reads. LMDB does not tie this reader to a
-    // thread (MDB_NOTLS).
+struct BackendStateReader: StateReader, Sendable {
     let reader: BackendReader
     let fatal: FatalHandler
 

@@ -6,7 +6,7 @@ package struct ExpiringTokens<Value: Sendable>: Sendable {
     }
 
     /// The maximum number of tokens kept. When the table is full, the quarter that would expire next is evicted.
-    package static var maximumCount: Int { 65_536 }
+    package static var maxCount: Int { 65_536 }
     /// Most tokens are never looked up after their expiry, so `add` removes them, this often in one lifetime.
     private static var sweepsPerLifetime: UInt64 { 8 }
 
@@ -32,11 +32,11 @@ package struct ExpiringTokens<Value: Sendable>: Sendable {
     }
 
     package mutating func add(_ token: [UInt8], _ value: Value, now: UInt64) {
-        if now >= nextSweep || count >= Self.maximumCount {
+        if now >= nextSweep || count >= Self.maxCount {
             nextSweep = now &+ lifetimeNanoseconds / Self.sweepsPerLifetime
             entries = entries.filter { $0.value.expires > now }
         }
-        if count >= Self.maximumCount {
+        if count >= Self.maxCount {
             let limit = entries.values.map(\.expires).sorted()[count / 4]
             entries = entries.filter { $0.value.expires > limit }
         }

@@ -75,7 +75,8 @@ package enum ForceNewCluster {
         try log.close()
         if log.snapshot.index > applied {
             // A snapshot from the leader had arrived, and the node ended before the backend used it.
-            let (index, term) = (log.snapshot.index, log.snapshot.term)
+            let index = log.snapshot.index
+            let term = log.snapshot.term
             let files = ReceivedSnapshots(directory: directory.snapshots)
             guard files.exists(index: index, term: term) else {
                 throw NodeStartError(

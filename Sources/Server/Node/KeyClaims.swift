@@ -14,9 +14,9 @@ import Synchronization
 /// The claims as a value. Times are monotonic nanoseconds.
 package struct ClaimTable: Sendable {
     /// Further claims are ignored.
-    static let maximumClaims = 256
+    static let maxClaims = 256
     /// No claim lasts longer, including its wait for earlier claims.
-    static let maximumMilliseconds: UInt64 = 2_000
+    static let maxMilliseconds: UInt64 = 2_000
 
     private struct Claim {
         let proposer: UInt64
@@ -46,11 +46,11 @@ package struct ClaimTable: Sendable {
             let seniority = known.map { claims[$0].index } ?? index
             let turn = blockedUntil([keys], by: contention.proposer, seniority: seniority, now: now) ?? now
             let expiry = min(
-                turn + min(contention.claimMilliseconds, Self.maximumMilliseconds) * 1_000_000,
-                now + Self.maximumMilliseconds * 1_000_000)
+                turn + min(contention.claimMilliseconds, Self.maxMilliseconds) * 1_000_000,
+                now + Self.maxMilliseconds * 1_000_000)
             if let known {
                 claims[known].expiry = max(claims[known].expiry, expiry)
-            } else if claims.count < Self.maximumClaims {
+            } else if claims.count < Self.maxClaims {
                 claims.append(Claim(proposer: contention.proposer, keys: keys, index: index, expiry: expiry))
             }
         }

@@ -102,7 +102,8 @@ final class LogWriter: Sendable {
         wal.withLock { box in
             do { try box.wal.release(release) { recordedAt = monotonicNanoseconds() } } catch { fatal("\(error)") }
         }
-        let (end, durations) = (monotonicNanoseconds(), status.maintenance)
+        let end = monotonicNanoseconds()
+        let durations = status.maintenance
         durations.snapshotRecord.observe(nanoseconds: recordedAt &- start)
         durations.snapshotSync.observe(nanoseconds: end &- recordedAt)
         durations.snapshotSave.observe(nanoseconds: end &- start)

@@ -1,6 +1,7 @@
 // The running node: opens the data directory, starts the threads in order and stops them in reverse.
 
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftMetrics
@@ -47,12 +48,11 @@ package final class Node: Sendable {
     private let files: ReceivedSnapshots
     private let fatal: FatalHandler
     private let disk: OpenDirectory
-    private let opened: Mutex<OpenedReplica?>
+    private let opened: Mutex<Handover<OpenedReplica>?>
     private let thread = Mutex<OwnedThread?>(nil)
 
     /// What the replica thread takes over when it starts.
-    private struct OpenedReplica: @unchecked Sendable {
-        // Unchecked: the opening thread hands it to the replica thread, so only one of them uses it at a time.
+    private struct OpenedReplica {
         let replica: Replica
         let incarnations: IncarnationStore
         let membership: MembershipStore
@@ -142,9 +142,10 @@ package final class Node: Sendable {
                 writeDurations: writer.writeDurations, syncDurations: writer.syncDurations,
                 commitDurations: backend.commitDurations)
             self.opened = Mutex(
-                OpenedReplica(
-                    replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
-                    membership: opened.recovered.membershipStore, knownPeers: opened.knownPeers))
+                Handover(
+                    OpenedReplica(
+                        replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
+                        membership: opened.recovered.membershipStore, knownPeers: opened.knownPeers)))
             if let cut = opened.recovered.tornTail { report(.unfinishedWriteCut(at: "\(cut)")) }
             if let loss = opened.recovered.logLoss {
                 report(.damagedLogDiscarded(reason: loss, isSoleVoter: isSoleVoter))
@@ -174,7 +175,7 @@ package final class Node: Sendable {
         pluginsChanged: @escaping PluginsHandler = { _ in }, observer: @escaping LogEventHandler = { _ in },
         evicted: @escaping @Sendable (String) -> Void = { _ in }
     ) {
-        guard let opened = opened.withLock({ $0.take() }) else {
+        guard let opened = opened.withLock({ $0.take() })?.value else {
             preconditionFailure("a node was started twice")
         }
         if !opened.knownPeers.isEmpty {
@@ -184,7 +185,8 @@ package final class Node: Sendable {
         backend.start()
         hashes.start()
         scrubber.start()
-        let thread = OwnedThread(name: "replica") { [self] in
+        let thread = OwnedThread(name: "replica") { [self, handover = Handover(opened)] in
+            let opened = handover.value
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
                 damagedDatabases: disk.damagedDatabases,
@@ -425,7 +427,8 @@ package typealias PluginsHandler = @Sendable (PluginState) -> Void
 
 /// The data directory, which is locked while the node lives.
 private final class OpenDirectory: @unchecked Sendable {
-    // Unchecked: `Node.stop` closes it after all threads have ended; nothing else uses it.
+    // Unchecked: once all threads have ended, the thread that stops the node is the owner of `replica` and `index`.
+    private let owner = ThreadOwner()
     private let directory: DataDirectory
     private let replica: Replica
     private let index: SavedIndex
@@ -438,10 +441,14 @@ private final class OpenDirectory: @unchecked Sendable {
 
     var damagedDatabases: DamagedDatabases { DamagedDatabases(directory) }
 
-    var history: HistorySummary { replica.historySummary ?? HistorySummary() }
+    var history: HistorySummary {
+        owner.assertCurrent()
+        return replica.historySummary ?? HistorySummary()
+    }
 
     /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.
     func close(isDamaged: Bool) {
+        owner.assertCurrent()
         if !isDamaged { index.save(replica.machine) }
         try? directory.close()
     }

@@ -26,6 +26,11 @@ extension NodeStartError {
             self = known
             return
         }
+        // Nothing is wrong with the files, so a managed member must not give them up.
+        if case MoonraftStateMachine.RestoreError.newerData(let level) = error {
+            self.init(description: level.description)
+            return
+        }
         self.init(description: "\(error)")
         guard Self.concernsContents(error) else { return }
         let termFile = try? WALTermFile(disk: PosixDisk(), directory: root + "/member")

@@ -83,7 +83,8 @@ import Synchronization
     package let scrubbedBytes = Atomic<UInt64>(0)
     /// Whether the records in the database have checksums, and whether all members could read them.
     package let hasChecksums = Atomic<Bool>(false)
-    let allSupportRepairs = Atomic<Bool>(false)
+    /// The number of the cluster's feature level.
+    private let featureLevelNumber = Atomic(FeatureLevel.oldest.rawValue)
     /// True while a received snapshot is being installed.
     package let isInstalling = Atomic<Bool>(false)
     /// Bytes of records that the present defragmentation has copied, or the last one.
@@ -179,7 +180,7 @@ import Synchronization
         damageFindings.store(statistics.damageFindings, ordering: .relaxed)
         repairs.store(statistics.repairs, ordering: .relaxed)
         hashComparisons.store(statistics.hashComparisons, ordering: .relaxed)
-        allSupportRepairs.store(replica.allSupportRepairs, ordering: .relaxed)
+        featureLevelNumber.store(replica.machine.featureLevel.rawValue, ordering: .relaxed)
         isSoleVoter.store(replica.isSoleVoter, ordering: .relaxed)
         isDamaged.store(replica.isDamaged, ordering: .relaxed)
     }
@@ -197,6 +198,7 @@ import Synchronization
     package static let corruptBit: UInt8 = 1 << 2
 
     @inlinable package var hasLeader: Bool { leader.load(ordering: .relaxed) != 0 }
+    package var featureLevel: FeatureLevel { FeatureLevel(atMost: UInt32(featureLevelNumber.load(ordering: .relaxed))) }
     package var hasNoSpaceAlarm: Bool { alarms.load(ordering: .relaxed) & Self.noSpaceBit != 0 }
     package var hasCorruptAlarm: Bool { alarms.load(ordering: .relaxed) & Self.corruptBit != 0 }
 }

@@ -87,6 +87,6 @@ package struct RemovedMember {
     }
 
     private static func history(in member: String) -> HistorySummary? {
-        (try? file(historyName, in: member).read())?.withUnsafeBytes(HistorySummary.init(decoding:))
+        (try? file(historyName, in: member).read())?.withUnsafeBytes { try? HistorySummary($0) }
     }
 }

@@ -104,7 +104,8 @@ final class ReplicaDriver {
 
     private func tick(_ now: UInt64) {
         guard replica.isCompacting else { return replica.tick(now: now) }
-        let (steps, start) = (replica.statistics.compactionSteps, monotonicNanoseconds())
+        let steps = replica.statistics.compactionSteps
+        let start = monotonicNanoseconds()
         replica.tick(now: now)
         if replica.statistics.compactionSteps == steps { return }
         parts.status.maintenance.indexCompactionStep.observe(nanoseconds: monotonicNanoseconds() &- start)
@@ -182,7 +183,7 @@ final class ReplicaDriver {
         if let request = effects.hashHistory { parts.hashes.hash(request) }
         if let unused = effects.unusedSnapshot {
             let files = parts.files
-            parts.backend.performSurely { _ in files.remove(index: unused.index, term: unused.term) }
+            parts.backend.performWithoutLimit { _ in files.remove(index: unused.index, term: unused.term) }
         }
         if effects.isStopped { isStopping = true }
         if effects.isRemoved {
@@ -239,7 +240,8 @@ final class ReplicaDriver {
 
     /// Queued behind the commit in progress, so the snapshot includes it.
     private func sendSnapshots(_ requests: [SnapshotRequest]) {
-        let (mailbox, scrubber) = (parts.mailbox, parts.scrubber)
+        let mailbox = parts.mailbox
+        let scrubber = parts.scrubber
         parts.backend.send(requests, to: parts.peers, report: parts.report) { peer, outcome in
             // The receiver may have found damage in the file.
             if outcome == .failed { scrubber.hurry() }
@@ -258,7 +260,7 @@ final class ReplicaDriver {
 
     private func makeRoomForRepair() {
         let liveBytes = replica.machine.appliedIndex > 0 ? parts.status.backendBytes.load(ordering: .relaxed) : nil
-        parts.backend.performSurely { [files = parts.damagedDatabases] _ in files.makeRoom(liveBytes: liveBytes) }
+        parts.backend.performWithoutLimit { [files = parts.damagedDatabases] _ in files.makeRoom(liveBytes: liveBytes) }
     }
 
     private func install(_ metadata: SnapshotMetadata) {
@@ -290,7 +292,9 @@ final class ReplicaDriver {
         let result = applied.result
         if let batch = result.events { events.append(.revision(batch)) }
         switch result.effect {
-        case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded, .revisionRaised: break
+        case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded, .revisionRaised,
+            .featureLevelRaised, .featureLevelUnsupported:
+            break
         case .compactionStarted(let revision, _):
             events.append(.compaction(revision: revision))
         case .leaseGranted(let id, let seconds):

@@ -14,7 +14,7 @@ import Synchronization
 final class SavedIndex: Sendable {
     private static let blockBytes = 256 << 10
     /// Only a longer key makes a block longer than `blockBytes`.
-    private static let maximumBlockBytes = 64 << 20
+    private static let maxBlockBytes = 64 << 20
 
     private let path: String
     private let databaseFile: String
@@ -82,7 +82,7 @@ final class SavedIndex: Sendable {
 
     private func read(_ stamp: [UInt8]) throws {
         let file = try BlockFile(path, .read)
-        let limit = Self.maximumBlockBytes
+        let limit = Self.maxBlockBytes
         guard try file.read(atMost: limit) == stamp, let appliedIndex = try file.read(atMost: 8) else { return }
         var loader = IndexLoader(configuration: options.store)
         while let block = try file.read(atMost: limit) {

@@ -87,12 +87,15 @@ final class Scrubber: Sendable {
         defer { if schedule.afterNextPass != nil { schedule.isHurried = true } }
         while !scrub.isFinished {
             if schedule.isHurried, !isHurried {
-                (scrub, isHurried, isIntact) = (BackendScrub(), true, true)
+                scrub = BackendScrub()
+                isHurried = true
+                isIntact = true
                 onSuccess = schedule.afterNextPass.take()
             }
             schedule.isHurried = false
             if status.serving == .repairing { return }
-            let (start, before) = (monotonicNanoseconds(), scrub.byteCount)
+            let start = monotonicNanoseconds()
+            let before = scrub.byteCount
             do throws(BackendError) {
                 guard let check = try pin(&schedule) else { return }
                 let damaged = try scrub.step(check, maxBytes: Self.stepBytes)
@@ -123,7 +126,7 @@ final class Scrubber: Sendable {
 
     /// Pins the last commit, which only the backend thread can do. Nil after a stop.
     private func pin(_ schedule: inout Schedule) throws(BackendError) -> BackendCheck? {
-        backend.performSurely { [signals] backend in
+        backend.performWithoutLimit { [signals] backend in
             signals.post(.pinned(Result { () throws(BackendError) in try BackendCheck(backend) }))
         }
         while schedule.pinned == nil, !schedule.isStopped {

@@ -90,7 +90,7 @@ struct ClusterMember {
     typealias Entry = (setting: Setting, key: String, value: Setting.Value, location: TOMLLocation)
 
     /// The maximum number of members in one file; the same as in a cluster.
-    static let maximumCount = 64
+    static let maxCount = 64
 
     /// Reads all tables of a file.
     ///
@@ -101,10 +101,10 @@ struct ClusterMember {
                 location: value.location,
                 message: "cluster.member: expected tables that start with [[cluster.member]], found \(value.typeName)")
         }
-        guard elements.count <= maximumCount else {
+        guard elements.count <= maxCount else {
             throw ConfigurationError(
                 location: value.location,
-                message: "cluster.member: \(elements.count) members are too many, expected at most \(maximumCount)")
+                message: "cluster.member: \(elements.count) members are too many, expected at most \(maxCount)")
         }
         var members: [ClusterMember] = []
         var owners: [EndpointURL: String] = [:]

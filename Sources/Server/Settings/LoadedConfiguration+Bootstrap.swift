@@ -45,7 +45,8 @@ extension LoadedConfiguration {
         guard !configuration.cluster.initial.isEmpty else { return nil }
         let (name, members): (String, [InitialMember])
         do {
-            (name, members) = (configuration.member.name, try InitialMember.list(configuration.cluster.initial))
+            name = configuration.member.name
+            members = try InitialMember.list(configuration.cluster.initial)
         } catch {
             throw failure(Self.key, error.message)
         }
@@ -56,19 +57,21 @@ extension LoadedConfiguration {
         for url in members.flatMap(\.peerURLs) where !seen.insert(url).inserted {
             throw failure(Self.key, "initial cluster \(InitialMember.text(members)) has duplicate url")
         }
-        guard members.count <= ClusterMember.maximumCount else {
-            throw failure(Self.key, "names \(members.count) members, expected at most \(ClusterMember.maximumCount)")
+        guard members.count <= ClusterMember.maxCount else {
+            throw failure(Self.key, "names \(members.count) members, expected at most \(ClusterMember.maxCount)")
         }
         return members
     }
 
     private func checkAdvertised(_ members: [InitialMember], _ names: NameService) throws(ConfigurationError) {
-        let (name, advertised) = (configuration.member.name, configuration.peers.advertise)
+        let name = configuration.member.name
+        let advertised = configuration.peers.advertise
         let listed = members.first { $0.name == name }?.peerURLs ?? []
         let unadvertised = listed.filter { !$0.isAmong(advertised, names) }
         let unlisted = advertised.filter { !$0.isAmong(listed, names) }
         func entry(_ urls: [EndpointURL]) -> String { InitialMember.text([InitialMember(name: name, peerURLs: urls)]) }
-        let (list, flag) = ("--initial-cluster", "--initial-advertise-peer-urls")
+        let list = "--initial-cluster"
+        let flag = "--initial-advertise-peer-urls"
         if !unadvertised.isEmpty {
             throw failure(Self.key, "\(list) has \(entry(unadvertised)) but missing from \(flag)=\(advertised.text)")
         }
@@ -81,7 +84,8 @@ extension LoadedConfiguration {
 
     /// The other members are named after their URLs until they publish their names.
     private func discoveredMembers(_ names: NameService) throws(ConfigurationError) -> [InitialMember] {
-        let (key, cluster) = ("cluster.discovery-srv", configuration.cluster)
+        let key = "cluster.discovery-srv"
+        let cluster = configuration.cluster
         guard cluster.initial.isEmpty else {
             throw failure(key, "multiple discovery or bootstrap flags are set; choose this or --initial-cluster")
         }
@@ -108,8 +112,8 @@ extension LoadedConfiguration {
         let others = urls.filter { !own.contains($0) }.map {
             InitialMember(name: "\($0.host):\($0.port)", peerURLs: [$0])
         }
-        guard others.count < ClusterMember.maximumCount else {
-            throw failure(key, "names \(others.count + 1) members, expected at most \(ClusterMember.maximumCount)")
+        guard others.count < ClusterMember.maxCount else {
+            throw failure(key, "names \(others.count + 1) members, expected at most \(ClusterMember.maxCount)")
         }
         return (others + [InitialMember(name: configuration.member.name, peerURLs: own)]).sorted { $0.name < $1.name }
     }

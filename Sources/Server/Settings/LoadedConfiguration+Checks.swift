@@ -139,7 +139,7 @@ extension LoadedConfiguration {
         let period: Duration
         do throws(SettingText.Problem) {
             if let number {
-                period = .seconds(min(number, Self.maximumHours) * 3600)
+                period = .seconds(min(number, Self.maxHours) * 3600)
             } else {
                 period = try SettingText.duration(text)
             }
@@ -153,17 +153,17 @@ extension LoadedConfiguration {
             return configuration.compaction.automatic = .off
         }
         if period < .seconds(1) { warn(key, "\(text) is too short; using 1s") }
-        if number ?? 0 > Self.maximumHours { warn(key, "\(text) is too long; using \(Self.maximumHours) hours") }
+        if number ?? 0 > Self.maxHours { warn(key, "\(text) is too long; using \(Self.maxHours) hours") }
         configuration.compaction.automatic = .periodic(max(period, .seconds(1)))
     }
 
-    private static let maximumHours = 1_000_000
+    private static let maxHours = 1_000_000
 
     /// The overhead of a log record beyond its request.
     private static let recordOverheadBytes = 64 << 10
 
     private mutating func checkSizes() throws(ConfigurationError) {
-        let request = configuration.limits.maximumRequestBytes
+        let request = configuration.limits.maxRequestBytes
         if origin(of: "storage.wal-segment-size") == .standard {
             let needed = ((request + Self.recordOverheadBytes) / (1 << 20) + 1) * (1 << 20)
             configuration.storage.walSegmentBytes = max(configuration.storage.walSegmentBytes, needed)

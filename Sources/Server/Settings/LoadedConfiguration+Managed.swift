@@ -19,7 +19,8 @@ extension LoadedConfiguration {
 
     /// Derives the members and this member's peer URL from the pattern.
     mutating func resolvePeerPattern() throws(ConfigurationError) {
-        let (cluster, own) = (configuration.cluster, Placeholders(name: configuration.member.name))
+        let cluster = configuration.cluster
+        let own = Placeholders(name: configuration.member.name)
         if cluster.peerPattern.isEmpty { return }
         guard cluster.isManaged else { throw failure(Self.patternKey, "needs cluster.size") }
         guard Placeholders.occur(in: cluster.peerPattern) else {
@@ -63,7 +64,8 @@ extension LoadedConfiguration {
     }
 
     mutating func resolveManaged() throws(ConfigurationError) {
-        let (key, cluster) = ("cluster.size", configuration.cluster)
+        let key = "cluster.size"
+        let cluster = configuration.cluster
         guard cluster.discoveryDomain.isEmpty, unsupportedDiscovery.isEmpty else {
             throw failure(key, "cannot be combined with discovery; name the members with cluster.peer-pattern")
         }

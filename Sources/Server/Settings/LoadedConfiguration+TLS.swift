@@ -32,7 +32,7 @@ extension LoadedConfiguration {
 
     private func checkVersions() throws(ConfigurationError) {
         let tls = configuration.tls
-        if tls.minimumVersion == .tls13, tls.maximumVersion == .tls12 {
+        if tls.minimumVersion == .tls13, tls.maxVersion == .tls12 {
             throw failure("tls.max-version", "min version (TLS1.3) is greater than max version (TLS1.2)")
         }
         if tls.minimumVersion == .tls13, !tls.cipherSuites.isEmpty {

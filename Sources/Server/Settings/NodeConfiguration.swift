@@ -1,5 +1,6 @@
 import MoonraftLogging
 import MoonraftRPC
+import MoonraftStateMachine
 import MoonraftTOML
 import MoonraftText
 
@@ -107,10 +108,12 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var candidates: [InitialMember] = []
         package var stopWait = Duration.zero
         package var awaitsMigration = false
+        /// Nil lets the cluster rise to the newest level.
+        package var maxFeatureLevel: FeatureLevel?
         package var forcesNewCluster = false
         package var forcedMember = ""
         package var strictReconfigurationCheck = true
-        package var maximumLearners = 1
+        package var maxLearners = 1
         /// Zero: wait until all initial members have connected.
         package var bootstrapWait = Duration.zero
 
@@ -202,9 +205,9 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     /// Bounds of requests and of the node's queues.
     package struct Limits: Equatable, Sendable {
-        package var maximumRequestBytes = MessageLimits.requestBytes
-        package var maximumTransactionOperations = 128
-        package var maximumResponseBytes = Int(Int32.max)
+        package var maxRequestBytes = MessageLimits.requestBytes
+        package var maxTransactionOperations = 128
+        package var maxResponseBytes = Int(Int32.max)
         package var rangeChunkKeys = 1_000
         package var replicaMailbox = 16_384
         package var pendingProposals = 50_000

@@ -1,5 +1,7 @@
 // The settings of a member, its addresses and its cluster.
 
+import MoonraftStateMachine
+
 extension Setting {
     static let member: [Setting] = [
         .string(
@@ -167,7 +169,7 @@ extension Setting {
             "cluster.discovery-srv-name", \.cluster.discoveryService, flag: "discovery-srv-name",
             "NAME for the records _etcd-server-NAME._tcp, if one domain has several clusters."),
         .integer(
-            "cluster.size", \.cluster.size, in: 0...ClusterMember.maximumCount, unit: "members",
+            "cluster.size", \.cluster.size, in: 0...ClusterMember.maxCount, unit: "members",
             """
             Turns managed membership on: the cluster adds, promotes, replaces and removes members until it has the \
             first SIZE of cluster.peer-pattern, [[cluster.member]] or cluster.initial. A running member notices when \
@@ -188,6 +190,13 @@ extension Setting {
             How long a member keeps voting after SIGTERM if the quorum needs it. It stops earlier when it is removed, \
             when all members stop, or at a second signal. Kubernetes stops surplus pods before the others learn the \
             new size.
+            """),
+        .string(
+            "cluster.max-feature-level", \.cluster.maxFeatureLevelName,
+            kind: .choice([NodeConfiguration.Cluster.newestLevelName] + FeatureLevel.allCases.map(\.description)),
+            """
+            The cluster does not rise above this feature level while any member has this setting. Set it to the previous \
+            release during an upgrade, and every member can go back. It never lowers the level.
             """),
         .boolean(
             "cluster.await-migration", \.cluster.awaitsMigration,
@@ -214,7 +223,7 @@ extension Setting {
             only to repair a cluster by hand.
             """),
         .integer(
-            "cluster.max-learners", \.cluster.maximumLearners, in: 1...64, unit: "members", flag: "max-learners",
+            "cluster.max-learners", \.cluster.maxLearners, in: 1...64, unit: "members", flag: "max-learners",
             """
             Maximum number of learners (non-voting members). The leader replicates all data to each of them. The \
             leader's setting applies.
@@ -263,4 +272,13 @@ extension Setting {
             Log entries kept behind a snapshot, so a member that lags slightly needs no snapshot.
             """),
     ]
+}
+
+extension NodeConfiguration.Cluster {
+    fileprivate static let newestLevelName = "newest"
+
+    fileprivate var maxFeatureLevelName: String {
+        get { maxFeatureLevel?.description ?? Self.newestLevelName }
+        set { maxFeatureLevel = FeatureLevel.allCases.first { $0.description == newValue } }
+    }
 }

@@ -3,7 +3,7 @@
 extension Setting {
     static let limits: [Setting] = [
         .size(
-            "limits.max-request-bytes", \.limits.maximumRequestBytes, in: (1 << 10)...(512 << 20),
+            "limits.max-request-bytes", \.limits.maxRequestBytes, in: (1 << 10)...(512 << 20),
             flag: "max-request-bytes",
             """
             Largest write request, as it is stored in the log. Large requests delay all others. A member stops if its \
@@ -11,14 +11,14 @@ extension Setting {
             member first.
             """),
         .integer(
-            "limits.max-txn-ops", \.limits.maximumTransactionOperations, in: 1...1_000_000, unit: "operations",
+            "limits.max-txn-ops", \.limits.maxTransactionOperations, in: 1...1_000_000, unit: "operations",
             flag: "max-txn-ops",
             """
             Maximum number of compares, and of operations in one branch, of a transaction. A transaction is applied in \
             one step.
             """),
         .size(
-            "limits.max-response-bytes", \.limits.maximumResponseBytes, in: (1 << 20)...Int(Int32.max),
+            "limits.max-response-bytes", \.limits.maxResponseBytes, in: (1 << 20)...Int(Int32.max),
             """
             Largest response. The default is gRPC's maximum. Ranges without a limit are built in memory.
             """),
@@ -59,7 +59,7 @@ extension Setting {
             Threads that serve connections. 0 means the number of cores minus one, at least one and at most four.
             """),
         .integer(
-            "transport.max-concurrent-streams", \.transport.connection.maximumConcurrentStreams,
+            "transport.max-concurrent-streams", \.transport.connection.maxConcurrentStreams,
             in: 1...Int(UInt32.max),
             unit: "streams", flag: "max-concurrent-streams",
             """

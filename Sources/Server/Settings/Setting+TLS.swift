@@ -123,7 +123,7 @@ extension Setting {
             Oldest version of TLS that is spoken.
             """),
         .choice(
-            "tls.max-version", \.tls.maximumVersion, flag: "tls-max-version",
+            "tls.max-version", \.tls.maxVersion, flag: "tls-max-version",
             """
             Newest version of TLS that is spoken. Empty means the newest there is.
             """),

@@ -32,7 +32,7 @@ extension NodeConfiguration {
         }
 
         package var minimumVersion = Version.tls12
-        package var maximumVersion = Version.any
+        package var maxVersion = Version.any
         package var cipherSuites: [String] = []
         /// Years.
         package var selfSignedValidity = 1

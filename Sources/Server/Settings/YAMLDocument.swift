@@ -4,7 +4,7 @@ import Yams
 /// Parses YAML with Yams, and follows etcd where the two differ.
 enum YAMLDocument {
     /// Each repeated key costs one more pass over the file.
-    static let maximumRepeatedKeys = 16
+    static let maxRepeatedKeys = 16
 
     /// The root of the first document, or nil if there is none. As in etcd, further documents are ignored.
     static func parse(text: String, file: String, limits: YAMLLimits = YAMLLimits()) throws(ConfigurationError) -> Node?
@@ -15,7 +15,7 @@ enum YAMLDocument {
             try limits.check(text, file: file)
             do {
                 return try Parser(yaml: text, resolver: .basic, encoding: .utf8).nextRoot()
-            } catch YamlError.duplicatedKeysInMapping(_, let context) where repeatedKeys < maximumRepeatedKeys {
+            } catch YamlError.duplicatedKeysInMapping(_, let context) where repeatedKeys < maxRepeatedKeys {
                 // etcd accepts a repeated key. Yams does too if the two have different tags.
                 repeatedKeys += 1
                 text = inserting("!repeated\(repeatedKeys) ", into: text, at: context.mark)
@@ -46,7 +46,7 @@ enum YAMLDocument {
         case .duplicatedKeysInMapping(_, let context):
             return ConfigurationError(
                 location: TOMLLocation(file: file, context.mark),
-                message: "more than \(maximumRepeatedKeys) keys are repeated")
+                message: "more than \(maxRepeatedKeys) keys are repeated")
         default:
             return ConfigurationError(location: TOMLLocation(file: file, nil), message: "invalid YAML")
         }

@@ -10,7 +10,7 @@ struct LogLine {
     private var isFirst = true
 
     /// The maximum nesting depth of fields. Deeper values are written as strings.
-    private static let maximumDepth = 4
+    private static let maxDepth = 4
 
     init(isJSON: Bool) {
         self.isJSON = isJSON
@@ -67,7 +67,7 @@ struct LogLine {
             case let truth as Bool: out.add(truth.description)
             default: out.add(json: value.description)
             }
-        case .dictionary(let fields) where depth < Self.maximumDepth:
+        case .dictionary(let fields) where depth < Self.maxDepth:
             out.add("{")
             let sorted = fields.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
             for (offset, field) in sorted.enumerated() {
@@ -77,7 +77,7 @@ struct LogLine {
                 json(field.value, depth: depth + 1)
             }
             out.add("}")
-        case .array(let values) where depth < Self.maximumDepth:
+        case .array(let values) where depth < Self.maxDepth:
             out.add("[")
             for (offset, value) in values.enumerated() {
                 if offset > 0 { out.add(",") }

@@ -5,7 +5,7 @@ import Synchronization
 
 /// The destination of log records: one or more file descriptors. Each record is written with one system call.
 ///
-/// A record longer than ``maximumRecordBytes`` is truncated and marked. Nothing is queued: a record that cannot be
+/// A record longer than ``maxRecordBytes`` is truncated and marked. Nothing is queued: a record that cannot be
 /// written (a full disk, a closed pipe) is dropped and counted, so logging never grows memory. Thread-safe; lines never
 /// interleave.
 package final class LogOutput: Sendable {
@@ -14,7 +14,7 @@ package final class LogOutput: Sendable {
     }
 
     /// The longest line that is written, in bytes, including its newline.
-    package static let maximumRecordBytes = 16 << 10
+    package static let maxRecordBytes = 16 << 10
 
     /// Set once. Invariant: never empty.
     private let descriptors: [Int32]
@@ -121,7 +121,7 @@ package struct StructuredLogHandler: LogHandler {
         for (name, value) in fields.sorted(by: { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }) {
             line.field(name, value)
         }
-        output.write(line.finish(limit: LogOutput.maximumRecordBytes))
+        output.write(line.finish(limit: LogOutput.maxRecordBytes))
     }
 
     /// The system's wall clock.

@@ -6,9 +6,9 @@
 import Synchronization
 
 /// A fixed number of 64-bit counters with one writing thread.
-@usableFromInline package final class CounterArray: @unchecked Sendable {
-    // Unchecked: the pointer is set once, and its memory is only accessed through atomics.
-    @usableFromInline let cells: UnsafeMutablePointer<Atomic<UInt64>>
+@usableFromInline package final class CounterArray: Sendable {
+    // Unsafe: the pointer is set once, and its memory is only accessed through atomics.
+    @usableFromInline nonisolated(unsafe) let cells: UnsafeMutablePointer<Atomic<UInt64>>
     @usableFromInline package let count: Int
 
     package init(count: Int) {

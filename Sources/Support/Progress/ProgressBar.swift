@@ -39,7 +39,8 @@ package final class ProgressBar {
         next = now + Self.pause
         meter.move(to: done, of: total, at: now)
         // The last column stays free, because some terminals begin a new line after it.
-        var (columns, rows): (Int32, Int32) = (80, 24)
+        var columns: Int32 = 80
+        var rows: Int32 = 24
         _ = moonraft_terminal_size(STDERR_FILENO, &columns, &rows)
         write("\r" + meter.line(width: Int(columns) - 1) + "\u{1B}[K")
         isDrawn = true

@@ -10,7 +10,7 @@ package struct ProgressMeter: Sendable {
 
     /// The rate is that of the last seconds, because disks and networks change their pace.
     private static let window = Duration.seconds(10)
-    private static let longestBar = 30
+    private static let maxBarLength = 30
     private static let shortestBar = 10
 
     private let title: String
@@ -75,7 +75,7 @@ package struct ProgressMeter: Sendable {
 
         var line = title
         for part in parts where line.count + 2 + part.count <= width { line += "  " + part }
-        let room = min(Self.longestBar, width - line.count - 4)
+        let room = min(Self.maxBarLength, width - line.count - 4)
         guard let total, room >= Self.shortestBar else { return String(line.prefix(max(0, width))) }
         let bar = Self.bar(done: done, total: total, width: room)
         return "\(title)  \(bar)" + line.dropFirst(title.count)

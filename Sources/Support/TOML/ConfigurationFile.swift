@@ -2,14 +2,14 @@ import Glibc
 
 /// Reads the text of a configuration file.
 package enum ConfigurationFile {
-    /// Reads at most ``TOMLDocument/maximumBytes`` and one byte more, so the parser can report "too large".
+    /// Reads at most ``TOMLDocument/maxBytes`` and one byte more, so the parser can report "too large".
     ///
     /// - Throws: an error that names the file and the system error.
     package static func read(_ path: String) throws(ConfigurationError) -> String {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw failure(path) }
         defer { close(file) }
-        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maximumBytes + 1)
+        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maxBytes + 1)
         var count = 0
         while count < bytes.count {
             let offset = count

@@ -141,8 +141,8 @@ struct TOMLParser {
     }
 
     private func checkDepth(_ depth: Int) throws(ConfigurationError) {
-        guard depth < TOMLDocument.maximumDepth else {
-            throw cursor.error("tables and arrays are nested more than \(TOMLDocument.maximumDepth) deep")
+        guard depth < TOMLDocument.maxDepth else {
+            throw cursor.error("tables and arrays are nested more than \(TOMLDocument.maxDepth) deep")
         }
     }
 }

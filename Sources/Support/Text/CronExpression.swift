@@ -17,7 +17,7 @@ package struct CronExpression: Sendable, Equatable {
         "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
     ]
     private static let dayNames = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]
-    private static let longestMonths = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
+    private static let maxDaysOfMonths = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
     private static let day: Int64 = 86_400
 
     package init(_ text: String) throws(Malformed) {
@@ -30,10 +30,12 @@ package struct CronExpression: Sendable, Equatable {
         let days = try Self.bits(fields[2], "day of the month", 1...31)
         let months = try Self.bits(fields[3], "month", 1...12, names: Self.monthNames)
         let weekdays = try Self.bits(fields[4], "day of the week", 0...7, names: Self.dayNames)
-        (self.days, self.months, self.weekdays) = (days, months, weekdays | weekdays >> 7)
+        self.days = days
+        self.months = months
+        self.weekdays = weekdays | weekdays >> 7
         matchesEitherDay = !fields[2].hasPrefix("*") && !fields[4].hasPrefix("*")
         let exists = (1...12).contains {
-            months >> $0 & 1 == 1 && days.trailingZeroBitCount <= Self.longestMonths[$0 - 1]
+            months >> $0 & 1 == 1 && days.trailingZeroBitCount <= Self.maxDaysOfMonths[$0 - 1]
         }
         guard exists || matchesEitherDay else { throw Malformed(message: "none of these months has such a day") }
     }
@@ -71,7 +73,8 @@ package struct CronExpression: Sendable, Equatable {
         var local = max(time, Self.day) + offset(time)
         while true {
             local = nextLocal(after: local)
-            let (before, after) = (offset(local - Self.day), offset(local + Self.day))
+            let before = offset(local - Self.day)
+            let after = offset(local + Self.day)
             let usesLater = offset(local - before) != before && offset(local - after) == after
             let found = local - (usesLater ? after : before)
             if found > time { return found }
@@ -80,21 +83,24 @@ package struct CronExpression: Sendable, Equatable {
 
     /// Ends, because `init` has checked that a matching day exists.
     private func nextLocal(after time: Int64) -> Int64 {
-        var (day, first) = (time / Self.day, Int(time % Self.day / 60) + 1)
+        var day = time / Self.day
+        var first = Int(time % Self.day / 60) + 1
         while true {
             if matches(day: day),
                 let minute = (first..<1440).first(where: { hours >> ($0 / 60) & minutes >> ($0 % 60) & 1 == 1 })
             {
                 return day * Self.day + Int64(minute) * 60
             }
-            (day, first) = (day + 1, 0)
+            day = day + 1
+            first = 0
         }
     }
 
     private func matches(day: Int64) -> Bool {
         let date = Timestamp.civil(days: day)
         // 1 January 1970 was a Thursday.
-        let (isDay, isWeekday) = (days >> date.day & 1 == 1, weekdays >> ((day + 4) % 7) & 1 == 1)
+        let isDay = days >> date.day & 1 == 1
+        let isWeekday = weekdays >> ((day + 4) % 7) & 1 == 1
         return months >> date.month & 1 == 1 && (matchesEitherDay ? isDay || isWeekday : isDay && isWeekday)
     }
 }

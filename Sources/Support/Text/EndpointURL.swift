@@ -34,14 +34,18 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
             guard (1...107).contains(url.socketPath.utf8.count), !url.socketPath.utf8.contains(0) else {
                 throw .init(message: "expected a path of 1 to 107 bytes, as in unix:///path/to/socket: \(text)")
             }
-            (host, port, path) = ("", 0, url.socketPath)
+            host = ""
+            port = 0
+            path = url.socketPath
             return
         }
         guard let authority = url.authority, let port = authority.port, !authority.hasUser,
             !authority.isBracketed || Self.isAddress(authority.host)
         else { throw .init(message: "URL address does not have the form \"host:port\": \(text)") }
         guard url.tail.isEmpty else { throw .init(message: "URL must not contain a path: \(text)") }
-        (host, self.port, path) = (authority.host, port, "")
+        host = authority.host
+        self.port = port
+        path = ""
     }
 
     /// Parses a comma-separated list, as in flags.

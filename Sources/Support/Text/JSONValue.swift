@@ -20,7 +20,7 @@ package enum JSONValue: Sendable {
         /// Accepts all of RFC 8259, for lines that plugins wrote. A lone surrogate becomes U+FFFD.
         case lenient
 
-        var maximumDepth: Int { self == .strict ? 32 : 64 }
+        var maxDepth: Int { self == .strict ? 32 : 64 }
     }
 
     /// Whether the bytes are exactly one JSON value, so that they can be embedded in other JSON text.
@@ -98,7 +98,7 @@ package enum JSONValue: Sendable {
         }
 
         mutating func value(depth: Int) throws(Problem) -> JSONValue {
-            guard depth <= rules.maximumDepth else { throw problem("nested too deep") }
+            guard depth <= rules.maxDepth else { throw problem("nested too deep") }
             skipSpace()
             switch current {
             case UInt8(ascii: "{"): return try object(depth: depth)

@@ -95,8 +95,12 @@ package struct TimeZoneRules: Sendable {
             _ = reader.skip(15)
             let counts = (0..<6).map { _ in Int(reader.number(4)) }
             guard counts.allSatisfy({ (0...100_000).contains($0) }) else { return nil }
-            (universal, standard, leaps) = (counts[0], counts[1], counts[2])
-            (changes, types, letters) = (counts[3], counts[4], counts[5])
+            universal = counts[0]
+            standard = counts[1]
+            leaps = counts[2]
+            changes = counts[3]
+            types = counts[4]
+            letters = counts[5]
         }
 
         func size(_ wide: Int) -> Int {

@@ -11,7 +11,6 @@ enum {
     FIELD_BOOL = 200,
     FIELD_OTHER = 300,
     FIELD_ROLES = FIELD_OTHER,
-    FIELD_TIME,
     FIELD_LEASE_KEYS,
     FIELD_PASSWORD,
     FIELD_TOKEN,
@@ -33,6 +32,8 @@ enum {
     OP_TTL,
     OP_AUTHOR,
     OP_FLAG,
+    // Plus the slot of a declared field of rec.
+    FIELD_RECORD = 1000,
 };
 
 typedef struct {
@@ -52,16 +53,15 @@ static const field req_fields[] = {
 static const field id_fields[] = {
     {"user", TEXT(USER)}, {"roles", FIELD_ROLES}, {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)}, {NULL, 0},
 };
-static const field rec_fields[] = {
-    {"id", TEXT(ID)}, {"stage", TEXT(STAGE)}, {"time", FIELD_TIME}, {"rpc", TEXT(RPC)},
-    {"name", TEXT(NAME)}, {"revision", INTEGER(REVISION)}, {"ttl", INTEGER(TTL)}, {"lease", INTEGER(LEASE)},
-    {"write", BOOLEAN(WRITE)}, {"kind", OP_KIND}, {"key", OP_KEY}, {"range_end", OP_RANGE_END},
-    {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE}, {"user", TEXT(USER)}, {"roles", FIELD_ROLES},
-    {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)}, {"code", INTEGER(CODE)}, {"message", TEXT(MESSAGE)},
-    {"allowed", BOOLEAN(ALLOWED)}, {"result_revision", INTEGER(RESULT_REVISION)}, {"term", INTEGER(TERM)},
-    {"index", INTEGER(INDEX)}, {"hooks_us", INTEGER(HOOKS)}, {"raft_us", INTEGER(RAFT)},
-    {"total_us", INTEGER(TOTAL)}, {"branch", TEXT(BRANCH)}, {"deleted", INTEGER(DELETED)}, {NULL, 0},
+// The declared fields follow those that rec shares with req and id.
+enum { SHARED_REC_FIELDS = 15 };
+static field rec_fields[SHARED_REC_FIELDS + MOONRAFT_RECORD_FIELDS + 1] = {
+    {"rpc", TEXT(RPC)}, {"name", TEXT(NAME)}, {"revision", INTEGER(REVISION)}, {"ttl", INTEGER(TTL)},
+    {"lease", INTEGER(LEASE)}, {"write", BOOLEAN(WRITE)}, {"kind", OP_KIND}, {"key", OP_KEY},
+    {"range_end", OP_RANGE_END}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE}, {"user", TEXT(USER)},
+    {"roles", FIELD_ROLES}, {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)},
 };
+static int32_t record_types[MOONRAFT_RECORD_FIELDS];
 static const field cred_fields[] = {
     {"kind", TEXT(CREDENTIAL)}, {"user", TEXT(CREDENTIAL_USER)}, {"password", FIELD_PASSWORD},
     {"token", FIELD_TOKEN}, {NULL, 0},
@@ -79,6 +79,14 @@ static const field op_fields[] = {
     {"serializable", OP_FLAG + MOONRAFT_FLAG_SERIALIZABLE}, {NULL, 0},
 };
 
+int moonraft_declare_record_field(int32_t slot, const char *name, int32_t type) {
+    char *copy = slot >= 0 && slot < MOONRAFT_RECORD_FIELDS ? strdup(name) : NULL;
+    if (!copy) return 0;
+    rec_fields[SHARED_REC_FIELDS + slot] = (field){copy, FIELD_RECORD + slot};
+    record_types[slot] = type;
+    return 1;
+}
+
 // The view behind an object. Raises an error if the call that received the object has ended.
 moonraft_view *object_view(lua_State *L, const handle *h) {
     moonraft_vm *vm = vm_of(L);
@@ -93,6 +101,15 @@ static int push_slice(lua_State *L, const moonraft_view *view, slice s) {
     else
         lua_pushlstring(L, (const char *)view_at(view, s), s.count);
     return 1;
+}
+
+static int push_record_field(lua_State *L, const moonraft_view *view, int slot) {
+    switch (record_types[slot]) {
+    case MOONRAFT_RECORD_TEXT: return push_slice(L, view, view->record[slot].text);
+    case MOONRAFT_RECORD_BOOLEAN: lua_pushboolean(L, view->record[slot].integer != 0); return 1;
+    case MOONRAFT_RECORD_MICROSECONDS: lua_pushnumber(L, (double)view->record[slot].integer / 1e6); return 1;
+    default: lua_pushinteger(L, view->record[slot].integer); return 1;
+    }
 }
 
 static int push_op_field(lua_State *L, moonraft_view *view, int index, int code) {
@@ -235,6 +252,7 @@ int object_index(lua_State *L) {
         else
             memo_field(vm_of(L), h, code);
     }
+    if (code >= FIELD_RECORD) return push_record_field(L, view, code - FIELD_RECORD);
     if (code >= FIELD_OP) return push_op_field(L, view, h->kind == MOONRAFT_HANDLE_OP ? h->number : 0, code);
     if (code < FIELD_INT) return push_slice(L, view, view->texts[code]);
     if (code < FIELD_BOOL) {
@@ -259,9 +277,6 @@ int object_index(lua_State *L) {
             lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);
             lua_setmetatable(L, -2);
         }
-        return 1;
-    case FIELD_TIME:
-        lua_pushnumber(L, (double)view->integers[MOONRAFT_INT_TIME_MICROSECONDS] / 1e6);
         return 1;
     case FIELD_LEASE_KEYS:
         if (view->integers[MOONRAFT_INT_LEASE_KEYS] == 0)

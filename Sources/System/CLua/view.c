@@ -59,6 +59,14 @@ void moonraft_view_set_text(moonraft_view *view, int32_t field, const uint8_t *b
     view->texts[field] = keep(view, bytes, count);
 }
 
+void moonraft_view_set_record_integer(moonraft_view *view, int32_t slot, int64_t value) {
+    view->record[slot].integer = value;
+}
+
+void moonraft_view_set_record_text(moonraft_view *view, int32_t slot, const uint8_t *bytes, size_t count) {
+    view->record[slot].text = keep(view, bytes, count);
+}
+
 void moonraft_view_set_integer(moonraft_view *view, int32_t field, int64_t value) {
     view->integers[field] = value;
 }

@@ -23,6 +23,11 @@ struct moonraft_view {
     buffer arena;
     slice texts[MOONRAFT_TEXTS];
     int64_t integers[MOONRAFT_INTS];
+    // The declared fields of rec. The host sets all of them for each record, so a request need not clear them.
+    union {
+        int64_t integer;
+        slice text;
+    } record[MOONRAFT_RECORD_FIELDS];
     slice *roles;
     int role_count;
     int role_capacity;

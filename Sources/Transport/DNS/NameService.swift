@@ -4,8 +4,8 @@ import NIOCore
 
 /// The target of an SRV record (RFC 2782).
 package struct ServiceRecord: Equatable, Sendable {
-    private static let maximumRecords: Int32 = 64
-    private static let maximumResponseBytes = 64 << 10
+    private static let maxRecords: Int32 = 64
+    private static let maxResponseBytes = 64 << 10
 
     /// Without the dot at its end.
     package let host: String
@@ -18,15 +18,15 @@ package struct ServiceRecord: Equatable, Sendable {
 
     /// Asks the system's name servers, and blocks until they respond. Empty after an error.
     package static func query(_ name: String) -> [ServiceRecord] {
-        var response = [UInt8](repeating: 0, count: maximumResponseBytes)
+        var response = [UInt8](repeating: 0, count: maxResponseBytes)
         let length = moonraft_srv_query(name, &response, Int32(response.count))
         return length > 0 ? parse(Array(response.prefix(Int(length)))) : []
     }
 
     /// The records of a DNS response, the preferred ones first.
     package static func parse(_ response: [UInt8]) -> [ServiceRecord] {
-        var records = [moonraft_srv](repeating: moonraft_srv(), count: Int(maximumRecords))
-        let count = moonraft_srv_parse(response, Int32(response.count), &records, maximumRecords)
+        var records = [moonraft_srv](repeating: moonraft_srv(), count: Int(maxRecords))
+        let count = moonraft_srv_parse(response, Int32(response.count), &records, maxRecords)
         return records.prefix(max(0, Int(count)))
             .sorted { ($0.priority, $1.weight) < ($1.priority, $0.weight) }
             .map { record in

@@ -60,7 +60,8 @@ struct NameState {
     mutating func begin(at now: NIODeadline) {
         isLookingUp = true
         startedAt = now
-        (wasLate, isLate) = (isLate, false)
+        wasLate = isLate
+        isLate = false
     }
 
     /// Handles the timeout of the lookup that began at `startedAt`.

@@ -3,7 +3,7 @@ import NIOHTTP1
 
 /// The client side of one HTTP/1.1 connection, with one request at a time. Its owner connects and sets timeouts.
 ///
-/// Unchecked: it is Sendable only so that closures can carry it to its event loop.
+/// Unchecked: its owner creates it before the channel exists. From then on, the channel's event loop is the owner.
 package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Sendable {
     package typealias InboundIn = HTTPClientResponsePart
     package typealias OutboundOut = HTTPClientRequestPart
@@ -35,10 +35,10 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
     package private(set) var isUsed = false
 
     /// - Parameters:
-    ///   - maximumResponseBytes: a longer response, with its head, closes the connection.
+    ///   - maxResponseBytes: a longer response, with its head, closes the connection.
     ///   - collectsBody: if false, a request completes with the head of its response, so a slow body delays nothing.
-    package init(maximumResponseBytes: Int, collectsBody: Bool) {
-        limit = ResponseLimit(maximumResponseBytes)
+    package init(maxResponseBytes: Int, collectsBody: Bool) {
+        limit = ResponseLimit(maxResponseBytes)
         self.collectsBody = collectsBody
     }
 
@@ -57,6 +57,7 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
         _ head: HTTPRequestHead, body: ByteBuffer = ByteBuffer(),
         completion: @escaping (Result<Response, any Error>) -> Void
     ) {
+        context?.eventLoop.assertInEventLoop()
         guard let context, isOpen else { return completion(.failure(failure ?? Failure.closed)) }
         self.completion = completion
         limit.receivedBytes = 0
@@ -68,6 +69,7 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
 
     /// Closes the connection. A pending request never completes.
     package func close() {
+        context?.eventLoop.assertInEventLoop()
         isOpen = false
         completion = nil
         context?.close(promise: nil)
@@ -111,14 +113,14 @@ private final class ResponseLimit: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
 
-    private let maximumBytes: Int
+    private let maxBytes: Int
     var receivedBytes = 0
 
-    init(_ maximumBytes: Int) { self.maximumBytes = maximumBytes }
+    init(_ maxBytes: Int) { self.maxBytes = maxBytes }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         receivedBytes += unwrapInboundIn(data).readableBytes
-        if receivedBytes > maximumBytes {
+        if receivedBytes > maxBytes {
             context.fireErrorCaught(HTTPClientConnection.Failure.tooLong)
         } else {
             context.fireChannelRead(data)

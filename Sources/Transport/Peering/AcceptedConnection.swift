@@ -6,7 +6,7 @@ import NIOCore
 
 /// Checks the peer, then passes its messages to the inbox or its snapshot to a receiver. Used only on the event
 /// loop.
-final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
+final class AcceptedConnection: PeerConnectionOwner {
     private enum State {
         case handshaking
         /// The names in the peer's certificate are being resolved.
@@ -179,7 +179,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     /// As in etcd, a certificate is also valid for the addresses of its names.
     private func admitIfResolved(_ hello: Hello, _ connection: PeerConnection, otherwise rejection: Rejection) {
         state = .resolving
-        let (address, loop) = (connection.remoteHost, context.loop)
+        let address = connection.remoteHost
+        let loop = context.loop
         let matches = (certificate?.names() ?? []).map { name in
             context.resolver.resolve(name, port: 0, on: loop)
                 .map { $0.contains { $0.ipAddress == address } }.recover { _ in false }
@@ -243,7 +244,6 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             peerID = sender
             state = .messages
             lastPongAt = .now()
-            welcome.acceptsControl = true
             connection.maxFrameBytes = context.configuration.maxFrameBytes
             hub.messagesBegin(from: hello.sender, on: self)
             connection.send(.welcome, welcome.encoded())
@@ -269,9 +269,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             ) { [hub] in hub.incomingSnapshot = nil }
             hub.incomingSnapshot = receiver
             state = .snapshot(receiver)
-            welcome.resumesSnapshots = hello.resumesSnapshots
             connection.send(.welcome, welcome.encoded())
-            if hello.resumesSnapshots { receiver.sendDigests() }
+            receiver.sendDigests()
         }
     }
 
@@ -289,7 +288,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         if rejection.code?.concernsData == true {
             hub.noteRejection(of: sender, rejection)
         } else if rejection.code != .waiting {
-            context.noteUnknownPeer("refused", connection, rejection.message)
+            context.noteUnknownPeer("refused", connection, rejection.message, etcdLine: rejection.code?.etcdLine)
         }
         state = .ending(since: .now())
         connection?.sendLast(.rejection, response.encoded(), reason: rejection.message)
@@ -350,8 +349,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         case .deciding(_, let handshake): hub.forget(handshake)
         case .handshaking where connection.hasServedVersion: break
         case .handshaking:
-            if connection.securityRejection != nil {
-                context.noteUnknownPeer("refused", connection, reason)
+            if let security = connection.securityRejection {
+                context.noteUnknownPeer("refused", connection, reason, etcdLine: security.etcdLine)
             } else if isSecure, !connection.isClosedHere {
                 context.noteUnknownPeer("lost", connection, "\(reason); it may have rejected this member's certificate")
             } else {

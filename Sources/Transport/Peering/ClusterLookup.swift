@@ -111,7 +111,8 @@ package final class JoinRequester {
 
 extension Formation.Response {
     fileprivate init(_ welcome: Hello) {
-        let (sender, wanted) = (welcome.sender, welcome.sender.peerInfo.wanted)
+        let sender = welcome.sender
+        let wanted = welcome.sender.peerInfo.wanted
         if !sender.asksToJoin {
             self = .member(
                 clusterID: sender.clusterID, members: welcome.members, hasLeader: welcome.hasLeader, wanted: wanted)
@@ -127,15 +128,17 @@ private func lookup(
     timeout: TimeAmount
 ) -> EventLoopFuture<Hello> {
     let loop = peer.eventLoop
-    let dialog = LookupExchange(identity: identity, result: loop.makePromise())
-    peer.flatMap { dialPeer($0, loop: loop, configuration: configuration) }.whenComplete { result in
-        switch result {
-        case .success(let connection): dialog.begin(connection)
-        case .failure(let error): dialog.end(.failure(error))
+    return loop.flatSubmit {
+        let dialog = LookupExchange(identity: identity, result: loop.makePromise())
+        dialPeer(peer, configuration: configuration).whenComplete { result in
+            switch result {
+            case .success(let connection): dialog.begin(connection)
+            case .failure(let error): dialog.end(.failure(error))
+            }
         }
+        let timer = loop.assumeIsolated().scheduleTask(in: timeout) { dialog.endWithoutResponse("timed out") }
+        return dialog.result.futureResult.always { _ in timer.cancel() }
     }
-    let timer = loop.scheduleTask(in: timeout) { dialog.endWithoutResponse("timed out") }
-    return dialog.result.futureResult.always { _ in timer.cancel() }
 }
 
 /// How long a lookup waits for a name. Nothing else can be done meanwhile, and the system needs 5 s to pass over a name
@@ -162,7 +165,7 @@ private struct LookupFailure: Error, CustomStringConvertible {
 }
 
 /// One request and its response. Used only on the event loop.
-private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
+private final class LookupExchange: PeerConnectionOwner {
     let result: EventLoopPromise<Hello>
     private let identity: PeerIdentity
     private var connection: PeerConnection?
@@ -209,7 +212,10 @@ private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
 
     func endWithoutResponse(_ reason: String) {
         // A rejected certificate says nothing about the server.
-        end(.failure(LookupFailure(message: reason, isOtherServer: connection != nil && !reason.hasPrefix("TLS"))))
+        end(
+            .failure(
+                LookupFailure(message: reason, isOtherServer: connection != nil && connection?.securityRejection == nil)
+            ))
     }
 
     func end(_ outcome: Result<Hello, any Error>) {

@@ -9,7 +9,7 @@ import NIOCore
 
 /// Keeps a control connection open while the link's own connection lasts. Without it, all messages take that
 /// connection. Used only on the event loop.
-final class ControlLink: PeerConnectionOwner, @unchecked Sendable {
+final class ControlLink: PeerConnectionOwner {
     private enum State {
         case waiting(until: NIODeadline)
         case dialling

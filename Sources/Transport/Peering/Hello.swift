@@ -2,41 +2,26 @@
 //
 //   offset 0   "MRPEER"
 //   offset 6   protocol version, 2 bytes little endian, currently 1
-//   offset 8…  a protobuf message, so that later versions can add to it:
-//              1 purpose (1 messages, 2 snapshot, 3 lookup, 4 control, 5 query)   2 cluster id
-//              3 sender's member id   4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
-//              8 lowest product version   9 cluster token   10 plugin digest
-//              14 incarnation of the data directory   15 random number of this run of the process
-//              16 does not participate yet   17 known incarnations* {1 member id, 2 incarnation}
-//              18 newest known command   19 log index of the known membership
-//              welcome to a lookup: 11 etcdserverpb.Member*
-//              rejection: 12 code   13 text
-//              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
-//              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
-//              welcome to messages: 24 accepts a control connection
-//              26 resumes snapshots   27 wanted size   28 digest of the wanted members   29 is stopping
-//              lookup: 30 waits to become a member   hello, welcome to a lookup: 31 knows a leader
-//              32 HistorySummary   33 active voters   34 concession   35 has never held data   36 database is damaged
+//   offset 8   the message `Hello` of proto/formats/peer.proto
 
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftWire
 
 /// The purpose of a connection.
 enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup, control, query }
 
-/// Why a connection is refused. The numbers are part of the protocol.
+/// Why a connection is refused. The numbers are part of the protocol; 5 and 7 must not be reused.
 enum RejectionCode: UInt64 {
     case malformed = 1
     case protocolVersion = 2
     case productVersion = 3
     case clusterMismatch = 4
-    /// Only releases up to 0.4 send it.
-    case tokenMismatch = 5
+
     case targetMismatch = 6
-    /// Only sent by versions before 0.3.0, which rejected members with other plugins.
-    case pluginMismatch = 7
+
     /// The member may have been added but is not known here yet. Try again.
     case unknownMember = 8
     /// The id can never be used again.
@@ -53,6 +38,14 @@ enum RejectionCode: UInt64 {
     case runsTwice = 14
     /// The certificate does not belong to the member that the Hello names.
     case otherCertificate = 15
+
+    var etcdLine: EtcdLogLine? {
+        switch self {
+        case .clusterMismatch: .clusterIDMismatch
+        case .targetMismatch: .memberIDMismatch
+        default: nil
+        }
+    }
 
     /// Whether the data of the two members contradict each other. The replica decides this, and it is logged once
     /// for each peer.
@@ -100,54 +93,25 @@ struct Hello: Equatable {
     var targetID: NodeID
     var members: [Member] = []
     var rejection: Rejection?
-    var acceptsControl = false
-    /// On a snapshot connection: whether the sender knows the frames that resume a transfer (`SnapshotBlock`).
-    var resumesSnapshots = false
+
     /// In a hello, and in the welcome to a lookup.
     var hasLeader = false
 
-    func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 256)
-        writer.raw(Self.magic)
-        writer.raw(littleEndianBytes(Self.protocolVersion))
-        writer.uint64(1, purpose.rawValue)
-        writer.uint64(2, sender.clusterID)
-        writer.uint64(3, sender.memberID)
-        writer.uint64(4, targetID)
-        writer.string(5, sender.name)
-        for url in sender.peerURLs { writer.string(6, url) }
-        writer.string(7, sender.productVersion)
-        writer.string(8, sender.lowestVersion)
-        writer.string(9, sender.clusterToken)
-        writer.string(10, sender.pluginDigest)
-        writer.uint64(14, sender.peerInfo.incarnation)
-        writer.uint64(15, sender.run)
-        writer.bool(16, sender.peerInfo.isWaiting)
-        sender.peerInfo.incarnations.encode(into: &writer, field: 17)
-        writer.uint64(18, UInt64(sender.peerInfo.newestCommand))
-        writer.uint64(19, sender.peerInfo.membershipIndex)
-        for member in members { writer.nested(11) { member.encode(into: &$0) } }
-        for plugin in sender.plugins { writer.string(20, plugin) }
-        for feed in sender.feeds { writer.string(21, feed) }
-        for rate in sender.rates { writer.string(22, rate) }
-        for backup in sender.backups { writer.string(23, backup) }
-        writer.bool(24, acceptsControl)
-        writer.bool(26, resumesSnapshots)
-        writer.uint64(27, UInt64(sender.peerInfo.wanted.size))
-        writer.uint64(28, sender.peerInfo.wanted.digest)
-        writer.bool(29, sender.peerInfo.isStopping)
-        writer.bool(30, sender.asksToJoin)
-        writer.bool(31, hasLeader)
-        if let history = sender.peerInfo.history { writer.message(32, history.encoded) }
-        writer.uint64(33, UInt64(sender.peerInfo.standing.activeVoters))
-        writer.uint64(34, UInt64(sender.peerInfo.standing.concession.rawValue))
-        writer.bool(35, sender.peerInfo.standing.isUnused)
-        writer.bool(36, sender.peerInfo.isDamaged)
-        if let rejection {
-            writer.uint64(12, rejection.code?.rawValue ?? 0)
-            writer.string(13, rejection.message)
-        }
-        return writer.bytes
+    func encoded() -> [UInt8] { Self.magic + littleEndianBytes(Self.protocolVersion) + proto.encoded }
+
+    private var proto: Format_Hello {
+        var hello = Format_Hello()
+        hello.purpose = purpose.rawValue
+        hello.targetID = targetID
+        hello.members = members.map(\.proto)
+        hello.knowsLeader = hasLeader
+        hello.rejectionCode = rejection?.code?.rawValue ?? 0
+        hello.rejectionMessage = rejection?.message ?? ""
+        hello.acceptsControl = purpose == .messages
+        hello.resumesSnapshots = purpose == .snapshot
+        sender.write(to: &hello)
+        sender.peerInfo.write(to: &hello)
+        return hello
     }
 
     /// What the replica needs to know of this Hello.
@@ -170,98 +134,90 @@ extension Hello {
         let version = UInt16(
             littleEndian: bytes.loadUnaligned(fromByteOffset: prefix, as: UInt16.self))
         guard version == Self.protocolVersion else { throw .protocolVersion(version) }
-        do {
-            try self.init(
-                fields: UnsafeRawBufferPointer(rebasing: bytes[(prefix + 2)...]),
-                isRejection: isRejection)
-        } catch {
-            throw .malformed
-        }
-    }
-
-    private struct Malformed: Error {}
-
-    private init(fields: UnsafeRawBufferPointer, isRejection: Bool) throws {
-        var sender = PeerIdentity(
-            clusterID: 0, memberID: 0, name: "", peerURLs: [], productVersion: "",
-            lowestVersion: "")
-        var purpose: UInt64 = 0
-        var target: UInt64 = 0
-        var members: [Member] = []
-        var code: UInt64 = 0
-        var text = ""
-        var acceptsControl = false
-        var resumesSnapshots = false
-        var hasLeader = false
-        var reader = ProtoReader(fields)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: purpose = try reader.uint64(tag)
-            case 2: sender.clusterID = try reader.uint64(tag)
-            case 3: sender.memberID = try reader.uint64(tag)
-            case 4: target = try reader.uint64(tag)
-            case 5: sender.name = try Self.text(&reader, tag)
-            case 6:
-                guard sender.peerURLs.count < Self.maxURLs else { throw Malformed() }
-                sender.peerURLs.append(try Self.text(&reader, tag))
-            case 7: sender.productVersion = try Self.text(&reader, tag)
-            case 8: sender.lowestVersion = try Self.text(&reader, tag)
-            case 9: sender.clusterToken = try Self.text(&reader, tag)
-            case 10: sender.pluginDigest = try Self.text(&reader, tag)
-            case 11: members.append(try Member(try reader.slice(tag)))
-            case 12: code = try reader.uint64(tag)
-            case 13: text = try Self.text(&reader, tag)
-            case 14: sender.peerInfo.incarnation = try reader.uint64(tag)
-            case 15: sender.run = try reader.uint64(tag)
-            case 16: sender.peerInfo.isWaiting = try reader.bool(tag)
-            case 18: sender.peerInfo.newestCommand = UInt8(clamping: try reader.uint64(tag))
-            case 19: sender.peerInfo.membershipIndex = try reader.uint64(tag)
-            case 24: acceptsControl = try reader.bool(tag)
-            case 17:
-                guard try sender.peerInfo.incarnations.take(try reader.slice(tag)) else { throw Malformed() }
-            case 20:
-                guard sender.plugins.count < Self.maxPlugins else { throw Malformed() }
-                sender.plugins.append(try Self.text(&reader, tag))
-            case 21:
-                guard sender.feeds.count < Self.maxPlugins else { throw Malformed() }
-                sender.feeds.append(try Self.text(&reader, tag))
-            case 22:
-                guard sender.rates.count < Self.maxPlugins else { throw Malformed() }
-                sender.rates.append(try Self.text(&reader, tag))
-            case 23:
-                guard sender.backups.count < Self.maxPlugins else { throw Malformed() }
-                sender.backups.append(try Self.text(&reader, tag))
-            case 26: resumesSnapshots = try reader.bool(tag)
-            case 27: sender.peerInfo.wanted.size = Int(clamping: try reader.uint64(tag))
-            case 28: sender.peerInfo.wanted.digest = try reader.uint64(tag)
-            case 29: sender.peerInfo.isStopping = try reader.bool(tag)
-            case 30: sender.asksToJoin = try reader.bool(tag)
-            case 31: hasLeader = try reader.bool(tag)
-            case 32:
-                guard let history = HistorySummary(decoding: try reader.slice(tag)) else { throw Malformed() }
-                sender.peerInfo.history = history
-            case 33: sender.peerInfo.standing.activeVoters = Int(clamping: try reader.uint64(tag))
-            case 34:
-                let number = UInt8(clamping: try reader.uint64(tag))
-                sender.peerInfo.standing.concession = Standing.Concession(rawValue: number) ?? .relayed
-            case 35: sender.peerInfo.standing.isUnused = try reader.bool(tag)
-            case 36: sender.peerInfo.isDamaged = try reader.bool(tag)
-            default: try reader.skip(tag)
-            }
-        }
-        guard let purpose = PeerPurpose(rawValue: purpose) else { throw Malformed() }
+        guard let hello = try? Format_Hello(decoding: UnsafeRawBufferPointer(rebasing: bytes[(prefix + 2)...])),
+            let purpose = PeerPurpose(rawValue: hello.purpose), let sender = PeerIdentity(hello),
+            let members = try? hello.members.map(Member.init(proto:))
+        else { throw .malformed }
+        let rejection = Rejection(code: RejectionCode(rawValue: hello.rejectionCode), message: hello.rejectionMessage)
         self.init(
-            purpose: purpose, sender: sender, targetID: target, members: members,
-            rejection: isRejection ? Rejection(code: RejectionCode(rawValue: code), message: text) : nil)
-        self.acceptsControl = acceptsControl
-        self.resumesSnapshots = resumesSnapshots
-        self.hasLeader = hasLeader
+            purpose: purpose, sender: sender, targetID: hello.targetID, members: members,
+            rejection: isRejection ? rejection : nil, hasLeader: hello.knowsLeader)
+    }
+}
+
+extension PeerIdentity {
+    /// Nil if a list is too long or a part is malformed.
+    fileprivate init?(_ hello: Format_Hello) {
+        guard hello.peerUrls.count <= Hello.maxURLs, let peerInfo = PeerInfo(hello),
+            [hello.plugins, hello.feeds, hello.rates, hello.backups].allSatisfy({ $0.count <= Hello.maxPlugins })
+        else { return nil }
+        self.init(
+            clusterID: hello.clusterID, memberID: hello.memberID, name: hello.name, peerURLs: hello.peerUrls,
+            productVersion: hello.productVersion, lowestVersion: hello.lowestVersion, clusterToken: hello.clusterToken,
+            plugins: hello.plugins)
+        feeds = hello.feeds
+        rates = hello.rates
+        backups = hello.backups
+        run = hello.run
+        asksToJoin = hello.asksToJoin
+        self.peerInfo = peerInfo
     }
 
-    private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws -> String {
-        guard let text = String(validating: try reader.slice(tag), as: UTF8.self) else {
-            throw Malformed()
+    fileprivate func write(to hello: inout Format_Hello) {
+        hello.clusterID = clusterID
+        hello.memberID = memberID
+        hello.name = name
+        hello.peerUrls = peerURLs
+        hello.productVersion = productVersion
+        hello.lowestVersion = lowestVersion
+        hello.clusterToken = clusterToken
+        hello.run = run
+        hello.plugins = plugins
+        hello.feeds = feeds
+        hello.rates = rates
+        hello.backups = backups
+        hello.asksToJoin = asksToJoin
+    }
+}
+
+extension PeerInfo {
+    /// Nil if a part is malformed.
+    fileprivate init?(_ hello: Format_Hello) {
+        self.init()
+        guard let incarnations = IncarnationTable(hello.incarnations) else { return nil }
+        self.incarnations = incarnations
+        if hello.hasHistory {
+            guard let history = try? HistorySummary(proto: hello.history) else { return nil }
+            self.history = history
         }
-        return text
+        incarnation = hello.incarnation
+        isWaiting = hello.isWaiting
+        supportedFeatureLevel = FeatureLevel(atMost: hello.supportedFeatureLevel)
+        maxFeatureLevel = hello.maxFeatureLevel == 0 ? nil : FeatureLevel(atMost: hello.maxFeatureLevel)
+        membershipIndex = hello.membershipIndex
+        wanted.size = Int(clamping: hello.wantedSize)
+        wanted.digest = hello.wantedDigest
+        isStopping = hello.isStopping
+        standing.activeVoters = Int(clamping: hello.activeVoters)
+        standing.concession = Standing.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
+        standing.isUnused = hello.isUnused
+        isDamaged = hello.isDamaged
+    }
+
+    fileprivate func write(to hello: inout Format_Hello) {
+        hello.incarnations = incarnations.protos
+        if let history { hello.history = history.proto }
+        hello.incarnation = incarnation
+        hello.isWaiting = isWaiting
+        hello.supportedFeatureLevel = UInt32(supportedFeatureLevel.rawValue)
+        hello.maxFeatureLevel = UInt32(maxFeatureLevel?.rawValue ?? 0)
+        hello.membershipIndex = membershipIndex
+        hello.wantedSize = UInt64(wanted.size)
+        hello.wantedDigest = wanted.digest
+        hello.isStopping = isStopping
+        hello.activeVoters = UInt64(standing.activeVoters)
+        hello.concession = UInt32(standing.concession.rawValue)
+        hello.isUnused = standing.isUnused
+        hello.isDamaged = isDamaged
     }
 }

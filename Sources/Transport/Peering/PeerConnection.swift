@@ -17,8 +17,8 @@ protocol PeerConnectionOwner: AnyObject {
 
 /// The channel handler between a socket and its owner.
 ///
-/// Used only on its event loop. It is Sendable only so that closures can carry it to that loop.
-final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
+/// Used only on its event loop.
+final class PeerConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -36,7 +36,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The system's error when the connection broke.
     private var failure: String?
     /// Why encryption ended the connection.
-    private(set) var securityRejection: String?
+    private(set) var securityRejection: PeerSecurityRejection?
     /// For a client that sends `GET /version` in place of its first frame; nil on a dialled connection.
     var versionPage: String?
     private(set) var hasServedVersion = false
@@ -154,7 +154,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// The handler below closes the connection when the other side has had time to read the reason.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if let rejection = event as? PeerSecurityRejection { securityRejection = rejection.reason }
+        if let rejection = event as? PeerSecurityRejection { securityRejection = rejection }
         context.fireUserInboundEventTriggered(event)
     }
 
@@ -223,7 +223,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
         input = ByteBuffer()
         guard let owner else { return }
         self.owner = nil
-        owner.closed(self, reason: closeReason ?? securityRejection ?? failure ?? reason)
+        owner.closed(self, reason: closeReason ?? securityRejection?.reason ?? failure ?? reason)
     }
 }
 

@@ -7,8 +7,8 @@ import MoonraftReplica
 import NIOCore
 import NIOPosix
 
-/// Used only on `loop`. It is Sendable only so that closures can carry it to that loop.
-final class PeerContext: @unchecked Sendable {
+/// Used only on `loop`.
+final class PeerContext {
     let loop: any EventLoop
     let configuration: PeerConfiguration
     let inbox: any PeerInbox
@@ -41,6 +41,11 @@ final class PeerContext: @unchecked Sendable {
         self.snapshotDirectory = snapshotDirectory
     }
 
+    /// Runs `work` on the disk thread, and then `completion` on the event loop.
+    func onDisk<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void) {
+        disk.runIfActive(eventLoop: loop, work).assumeIsolated().whenSuccess(completion)
+    }
+
     // MARK: Dialling
 
     func retryDelay(failures: Int) -> TimeAmount {
@@ -52,15 +57,12 @@ final class PeerContext: @unchecked Sendable {
     }
 
     func dial(_ url: String) -> EventLoopFuture<PeerConnection>.Isolated {
-        resolvePeer(url, with: resolver, loop: loop)
-            .flatMap { [loop, configuration] in dialPeer($0, loop: loop, configuration: configuration) }
-            .assumeIsolated()
+        dialPeer(resolvePeer(url, with: resolver, loop: loop), configuration: configuration)
     }
 
     /// Sends the dialler's first frame.
     func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
         var hello = Hello(purpose: purpose, sender: identity, targetID: target)
-        hello.resumesSnapshots = purpose == .snapshot
         hello.hasLeader = inbox.lookup().hasLeader
         connection.send(.hello, hello.encoded())
     }
@@ -85,7 +87,8 @@ final class PeerContext: @unchecked Sendable {
     /// Logs what happened to a connection of a peer that is not known or not accepted. Peers can cause these lines at
     /// will, so their number is limited.
     func noteUnknownPeer(
-        _ event: String, _ connection: PeerConnection?, _ reason: String, _ level: PeerNoteLevel = .warning
+        _ event: String, _ connection: PeerConnection?, _ reason: String, _ level: PeerNoteLevel = .warning,
+        etcdLine: EtcdLogLine? = nil
     ) {
         let now = NIODeadline.now()
         var suffix = ""
@@ -101,5 +104,6 @@ final class PeerContext: @unchecked Sendable {
             loggedUnknownPeers.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
         else { return }
         note(level, "\(event) a connection from \(connection?.remote ?? "?"): \(reason)\(suffix)")
+        if let etcdLine { inbox.report(.etcdLine(etcdLine)) }
     }
 }

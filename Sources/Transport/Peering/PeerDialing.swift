@@ -18,9 +18,18 @@ func resolvePeer(_ url: String, with resolver: HostResolver, loop: any EventLoop
 }
 
 /// Dials one URL. The future belongs to `loop` and succeeds with a connection that has no owner yet.
+/// Call it on the event loop of `peer`.
 func dialPeer(
-    _ peer: ResolvedPeer, loop: any EventLoop, configuration: PeerConfiguration
-) -> EventLoopFuture<PeerConnection> {
+    _ peer: EventLoopFuture<ResolvedPeer>, configuration: PeerConfiguration
+) -> EventLoopFuture<PeerConnection>.Isolated {
+    peer.flatMap { [loop = peer.eventLoop] in connect(to: $0, loop: loop, configuration: configuration) }
+        .assumeIsolated()
+        .flatMapThrowing { try $0.pipeline.syncOperations.handler(type: PeerConnection.self) }
+}
+
+private func connect(
+    to peer: ResolvedPeer, loop: any EventLoop, configuration: PeerConfiguration
+) -> EventLoopFuture<any Channel> {
     let endpoint = peer.endpoint
     return ClientBootstrap(group: loop)
         .connectTimeout(configuration.connectTimeout)
@@ -38,9 +47,7 @@ func dialPeer(
             }
         }
         .connect(host: endpoint.host, port: endpoint.port, at: peer.addresses, on: loop)
-        .flatMapThrowing { channel in
-            try channel.pipeline.syncOperations.handler(type: PeerConnection.self)
-        }
+
 }
 
 /// A member's URL that cannot be dialled.

@@ -7,8 +7,8 @@ import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore
 
-/// Used only on `loop`. It is Sendable only so that closures can carry it to that loop.
-final class PeerHub: @unchecked Sendable {
+/// Used only on `loop`.
+final class PeerHub {
     let context: PeerContext
     private var links: [NodeID: PeerLink] = [:]
     /// The other members, as far as this member has applied the log.
@@ -44,9 +44,9 @@ final class PeerHub: @unchecked Sendable {
 
     func start() {
         let interval = Self.sweepInterval
-        sweeper = context.loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] _ in
-            self?.sweep()
-        }
+        let hub = NIOLoopBound(self, eventLoop: context.loop)
+        // `close` cancels the task, which then releases the hub.
+        sweeper = context.loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in hub.value.sweep() }
     }
 
     // MARK: Membership
@@ -168,7 +168,7 @@ final class PeerHub: @unchecked Sendable {
     func rival(of hello: Hello, at remote: String) -> (text: String, isCertain: Bool)? {
         let id = hello.sender.memberID
         guard let other = senders[id], let connection = other.connection, connection.isOpen,
-            hello.sender.run != 0, other.run != hello.sender.run,
+            other.run != hello.sender.run,
             connection.lastReadAt + context.configuration.rivalSilence > .now()
         else { return nil }
         let first = rivals[id].flatMap { $0.run == hello.sender.run ? $0.since : nil } ?? .now()
@@ -294,6 +294,6 @@ final class PeerHub: @unchecked Sendable {
 
     private func waitUntilIdle(_ ended: EventLoopPromise<Void>) {
         if accepted.isEmpty && outgoingSnapshots.isEmpty { return ended.succeed() }
-        context.loop.scheduleTask(in: .milliseconds(1)) { [self] in waitUntilIdle(ended) }
+        context.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in waitUntilIdle(ended) }
     }
 }

@@ -17,8 +17,7 @@ package struct PeerIdentity: Sendable, Equatable {
     package var lowestVersion: String
     /// Empty when it was not set. It is not compared then.
     package var clusterToken: String
-    /// The packages of the plugins. Members before 0.3.0 only send and compare this.
-    package var pluginDigest: String
+
     /// The plugins with their bindings. The host compares them; the transport only carries them.
     package var plugins: [String]
     /// The progress of the change feeds that only the leader delivers. The transport only carries it.
@@ -27,7 +26,7 @@ package struct PeerIdentity: Sendable, Equatable {
     package var rates: [String] = []
     /// The newest backup that this member knows. The transport only carries it.
     package var backups: [String] = []
-    /// A random number for each run of a process; 0 for a version before 0.3.
+    /// A random number for each run of a process.
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.
     package var peerInfo = PeerInfo()
@@ -38,7 +37,7 @@ package struct PeerIdentity: Sendable, Equatable {
     package init(
         clusterID: UInt64, memberID: NodeID, name: String, peerURLs: [String],
         productVersion: String, lowestVersion: String, clusterToken: String = "",
-        pluginDigest: String = "", plugins: [String] = []
+        plugins: [String] = []
     ) {
         self.clusterID = clusterID
         self.memberID = memberID
@@ -47,7 +46,6 @@ package struct PeerIdentity: Sendable, Equatable {
         self.productVersion = productVersion
         self.lowestVersion = lowestVersion
         self.clusterToken = clusterToken
-        self.pluginDigest = pluginDigest
         self.plugins = plugins
     }
 

@@ -7,7 +7,7 @@ import NIOCore
 
 /// Keeps a connection to one peer open: dials its URLs in turn, sends the Hello, sends, measures the round trip, and
 /// dials again. Used only on the event loop.
-final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
+final class PeerLink: PeerConnectionOwner {
     private enum State {
         /// Waits for the next attempt.
         case waiting(Scheduled<Void>?)
@@ -56,7 +56,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var bytesBeforePing = 0
     /// The URL of the current connection.
     private(set) var url = ""
-    /// Exists while the connection is open, unless the peer is too old for it.
+    /// Exists while the connection is open.
     private var control: ControlLink?
 
     init(_ member: Member, context: PeerContext) {
@@ -137,7 +137,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     }
 
     /// Logs a problem that will not go away by itself. Logs it once.
-    private func report(_ rejection: Rejection) {
+    private func report(_ rejection: Rejection, _ etcdLine: EtcdLogLine? = nil) {
         // Members of a new cluster wait for each other, and a member that is starting may not know this one yet.
         if rejection.code == .waiting { return }
         if rejection.code == .unknownMember, .now() < downSince + context.configuration.firstContactGrace { return }
@@ -147,6 +147,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         reportedRejection = kind
         isReportedDown = true
         context.note(.warning, "no connection to member \(hex(id)): \(rejection.message); trying again")
+        if let etcdLine { context.inbox.report(.etcdLine(etcdLine)) }
     }
 
     /// Handles a failed attempt. Members start one after the other, so a peer that was never reached is only
@@ -170,7 +171,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         }
         let wait = context.retryDelay(failures: failures)
         failures = min(failures + 1, 32)
-        let task = context.loop.scheduleTask(in: wait) { [self] in start() }
+        let task = context.loop.assumeIsolated().scheduleTask(in: wait) { [self] in start() }
         state = .waiting(task)
     }
 
@@ -212,9 +213,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         reportedRejection = nil
         pinger = Pinger()
         bytesSincePing = 0
-        if (try? Hello(decoding: payload, isRejection: false))?.acceptsControl == true {
-            control = ControlLink(url: url, counters: counters, context: context)
-        }
+        control = ControlLink(url: url, counters: counters, context: context)
         counters.set(.isActive, 1)
         failuresAtOpen = counters.sentFailures
         reportedDrops = false
@@ -224,8 +223,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         sweep(now: .now())
     }
 
-    /// Sends a new Hello with what has changed on this member. A version before 0.3.0 closes the connection when it
-    /// gets this, and learns the change from the next Hello.
+    /// Sends a new Hello with what has changed on this member.
     func resendHello() {
         owesHello = true
         guard case .open(let connection) = state else { return }
@@ -237,7 +235,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         guard let response = try? Hello(decoding: payload, isRejection: true),
             let rejection = response.rejection
         else { return connection.close("malformed rejection") }
-        let (own, peer) = (context.identity, response.sender)
+        let own = context.identity
+        let peer = response.sender
         var hello = response.forReplica()
         if rejection.code == .clusterMismatch {
             hello.peer = id
@@ -268,11 +267,12 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var needsConfirmation: Bool { mayConfirm(moreThan: context.configuration.maxBacklogBytes / 2) }
 
     private func mayConfirm(moreThan bytes: Int) -> Bool {
-        control != nil && !pinger.isWaiting && bytesSincePing > bytes
+        !pinger.isWaiting && bytesSincePing > bytes
     }
 
     private func ping(_ connection: PeerConnection, now: NIODeadline) {
-        (bytesBeforePing, bytesSincePing) = (bytesSincePing, 0)
+        bytesBeforePing = bytesSincePing
+        bytesSincePing = 0
         connection.send(.ping, pinger.ping(at: now, interval: context.configuration.pingInterval))
     }
 
@@ -280,8 +280,10 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         switch state {
         case .handshaking:
             // A rejected certificate will be rejected next time too.
-            if let rejection = rejection ?? connection.securityRejection.map({ Rejection(code: nil, message: $0) }) {
-                report(rejection)
+            if let rejection {
+                report(rejection, rejection.code?.etcdLine)
+            } else if let security = connection.securityRejection {
+                report(Rejection(code: nil, message: security.reason), security.etcdLine)
             }
             rejection = nil
             failed(reason)

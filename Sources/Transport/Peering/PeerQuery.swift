@@ -71,11 +71,7 @@ final class PeerQuery: PeerConnectionOwner {
         case .queryResponse where isWelcome: end(.success(Array(payload)))
         case .rejection:
             let hello = try? Hello(decoding: payload, isRejection: true)
-            // Releases before 0.5 take the purpose of this connection for a malformed Hello.
-            let isOlder = hello?.rejection?.code == .malformed
-            fail(
-                printable(
-                    isOlder ? "runs version \(hello?.sender.productVersion ?? "")" : hello?.rejection?.message ?? ""))
+            fail(printable(hello?.rejection?.message ?? "malformed rejection"))
         default: fail("unexpected frame of kind \(kind)")
         }
     }

@@ -1,6 +1,7 @@
 // Encrypted connections. This module knows neither TLS nor certificates: the host makes the handlers and verifies the
 // other side's certificate.
 
+import MoonraftReplica
 import NIOCore
 
 /// The side of a connection.
@@ -43,7 +44,12 @@ package typealias MakePeerSecurity = @Sendable (any Channel, PeerSide) throws ->
 package struct PeerSecurityRejection: Sendable {
     package let reason: String
 
-    package init(_ reason: String) { self.reason = reason }
+    package let etcdLine: EtcdLogLine?
+
+    package init(_ reason: String, etcdLine: EtcdLogLine? = nil) {
+        self.reason = reason
+        self.etcdLine = etcdLine
+    }
 }
 
 /// A connection that must be encrypted, but the host has configured no encryption.

@@ -17,7 +17,9 @@ package final class PeerTransport: Sendable {
     package static let protocolVersion = Hello.protocolVersion
 
     private let loop: any EventLoop
-    private let hub: PeerHub
+    private let configuration: PeerConfiguration
+    /// The first task on the loop fills it.
+    private let hub: NIOLoopBoundBox<PeerHub?>
     private let queues: PeerQueues
     private let disk: NIOThreadPool
     private let listeners = NIOLockedValueBox<[any Channel]>([])
@@ -35,15 +37,22 @@ package final class PeerTransport: Sendable {
         queues = PeerQueues(configuration)
         disk = NIOThreadPool(numberOfThreads: 1)
         loop = group.next()
-        hub = PeerHub(
-            PeerContext(
-                loop: loop, identity: identity, configuration: configuration, inbox: inbox,
-                queues: queues, disk: disk, snapshotDirectory: snapshotDirectory))
+        hub = .makeEmptyBox(eventLoop: loop)
+        self.configuration = configuration
         disk.start()
-        loop.execute { [hub] in
-            hub.context.directory = PeerDirectory(members, removed: [])
-            hub.start()
+        loop.execute { [self] in
+            let context = PeerContext(
+                loop: loop, identity: identity, configuration: configuration, inbox: inbox, queues: queues, disk: disk,
+                snapshotDirectory: snapshotDirectory)
+            context.directory = PeerDirectory(members, removed: [])
+            hub.value = PeerHub(context)
+            hub.value?.start()
         }
+    }
+
+    /// Runs `body` on the event loop.
+    private func withHub(_ body: @escaping @Sendable (PeerHub) -> Void) {
+        loop.execute { [hub] in hub.value.map(body) }
     }
 
     /// Listens on each address, with encryption if `isSecure`. With port 0 the system chooses a port. Blocks, so do not
@@ -65,57 +74,57 @@ package final class PeerTransport: Sendable {
             .serverChannelOption(.backlog, value: 128)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childChannelOption(.writeBufferWaterMark, value: hub.context.configuration.waterMark)
+            .childChannelOption(.writeBufferWaterMark, value: configuration.waterMark)
             .childChannelOption(
                 .recvAllocator,
                 value: AdaptiveRecvByteBufferAllocator(
                     minimum: 4 << 10, initial: 64 << 10, maximum: 1 << 20)
             )
             .childChannelInitializer { [hub] channel in
-                channel.eventLoop.makeCompletedFuture { try hub.accept(channel, isSecure: isSecure) }
+                channel.eventLoop.makeCompletedFuture { try hub.value?.accept(channel, isSecure: isSecure) }
             }
     }
 
     /// Sets the members, with or without this one, and the ids that were removed permanently. Dials new members.
     /// Removed ones stay connected for a short time, so that they can learn of their removal.
     package func setMembers(_ members: [Member], removed: Set<NodeID>) {
-        loop.execute { [hub] in hub.setMembers(members, removed: removed) }
+        withHub { hub in hub.setMembers(members, removed: removed) }
     }
 
     /// Sets the peer information that this member sends in its Hello from now on. When it stops waiting, it immediately
     /// dials the members that rejected it for that reason.
     package func sendHello(as peerInfo: PeerInfo) {
-        loop.execute { [hub] in hub.sendHello(as: peerInfo) }
+        withHub { hub in hub.sendHello(as: peerInfo) }
     }
 
     /// Delivers the host's decision about a Hello. Unless it is rejected, the peer may send messages.
     package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {
-        loop.execute { [hub] in hub.respond(handshake, rejection) }
+        withHub { hub in hub.respond(handshake, rejection) }
     }
 
     /// Closes the connection on which a peer sends its messages. The peer then dials again.
     package func disconnect(_ peer: NodeID) {
-        loop.execute { [hub] in hub.sender(peer)?.connection?.close("it has another history") }
+        withHub { hub in hub.sender(peer)?.connection?.close("it has another history") }
     }
 
     /// Reports to the other members which plugins this member now runs (`PeerIdentity`).
-    package func setPlugins(_ plugins: [String], digest: String) {
-        loop.execute { [hub] in hub.updateIdentity { ($0.plugins, $0.pluginDigest) = (plugins, digest) } }
+    package func setPlugins(_ plugins: [String]) {
+        withHub { hub in hub.updateIdentity { $0.plugins = plugins } }
     }
 
     /// Reports to the other members how far this one has delivered events (`PeerIdentity`).
     package func setFeeds(_ feeds: [String]) {
-        loop.execute { [hub] in hub.updateIdentity { $0.feeds = feeds } }
+        withHub { hub in hub.updateIdentity { $0.feeds = feeds } }
     }
 
     /// Reports to the other members how many requests this member's plugins have allowed (`PeerIdentity`).
     package func setRates(_ rates: [String]) {
-        loop.execute { [hub] in hub.updateIdentity { $0.rates = rates } }
+        withHub { hub in hub.updateIdentity { $0.rates = rates } }
     }
 
     /// Reports this member's newest known backup to the other members (`PeerIdentity`).
     package func setBackups(_ backups: [String]) {
-        loop.execute { [hub] in hub.updateIdentity { $0.backups = backups } }
+        withHub { hub in hub.updateIdentity { $0.backups = backups } }
     }
 
     /// Sends messages, or drops them (`PeerConfiguration.maxQueuedMessages`). They stay in order, except that some may
@@ -124,9 +133,9 @@ package final class PeerTransport: Sendable {
     package func send(_ messages: [PeerMessage]) {
         guard !messages.isEmpty, queues.push(messages) else { return }
         if loop.inEventLoop {
-            hub.flushQueues()
+            hub.value?.flushQueues()
         } else {
-            loop.execute { [hub] in hub.flushQueues() }
+            withHub { hub in hub.flushQueues() }
         }
     }
 
@@ -137,23 +146,23 @@ package final class PeerTransport: Sendable {
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
     ) {
         let request = OutgoingSnapshot(message: message, source: source, completion: completion)
-        loop.execute { [hub] in hub.sendSnapshot(request) }
+        withHub { hub in hub.sendSnapshot(request) }
     }
 
     /// Sets the pace of all running and later snapshot transfers.
     package func paceSnapshots(_ pace: SnapshotPace) {
-        loop.execute { [hub] in hub.paceSnapshots(pace) }
+        withHub { hub in hub.paceSnapshots(pace) }
     }
 
     /// Lets other members query this one. Their queries fail until then.
     package func serveQueries(_ handler: @escaping PeerQueryHandler) {
-        loop.execute { [hub] in hub.queryHandler = handler }
+        withHub { hub in hub.queryHandler = handler }
     }
 
     /// Asks all other members at once. The future succeeds within `PeerConfiguration.queryTimeout`, with a response or a
     /// failure for each.
     package func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]> {
-        loop.flatSubmit { [hub] in hub.queryAll(query) }
+        loop.flatSubmit { [hub] in hub.value?.queryAll(query) ?? hub.eventLoop.makeSucceededFuture([]) }
     }
 
     /// The counters of all peers, sorted by id.
@@ -173,7 +182,7 @@ package final class PeerTransport: Sendable {
         }
         for listener in open { try? listener.close().wait() }
         let ended = loop.makePromise(of: Void.self)
-        loop.execute { [hub] in hub.close(ended) }
+        withHub { hub in hub.close(ended) }
         // None can fail: the promise only ever succeeds, and the thread pool was started.
         try? ended.futureResult.wait()
         // A pool that shuts down does not wait for the jobs in its queue, such as the removal of a partial file.

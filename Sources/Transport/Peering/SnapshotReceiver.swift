@@ -1,12 +1,13 @@
 // Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its response.
 // If the transfer is interrupted, the file stays for the next one (SnapshotBlock.swift).
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import NIOCore
 
 /// One incoming transfer, after the handshake. Used only on the event loop, except for `file`.
-final class SnapshotReceiver: @unchecked Sendable {
+final class SnapshotReceiver {
     private enum State {
         case header
         case streaming(Message, remaining: UInt64)
@@ -21,7 +22,7 @@ final class SnapshotReceiver: @unchecked Sendable {
     private let ended: () -> Void
     private let context: PeerContext
     private let counters: PeerCounters?
-    private let file: IncomingFile
+    private let file: Handover<IncomingFile>
     private var state = State.header
     /// Bytes that have been received but not written yet.
     private var backlog = 0
@@ -38,16 +39,13 @@ final class SnapshotReceiver: @unchecked Sendable {
         self.counters = counters
         self.context = context
         self.ended = ended
-        file = IncomingFile(directory: context.snapshotDirectory)
+        file = Handover(IncomingFile(directory: context.snapshotDirectory))
         counters?.set(.snapshotsReceiving, 1)
     }
 
     /// Tells the sender which blocks an earlier transfer has left, from block `first` on.
     func sendDigests(from first: Int = 0) {
-        context.disk.submit { [self] _ in
-            let digests = file.digests(from: first)
-            context.loop.execute { self.send(digests, from: first) }
-        }
+        context.onDisk({ [file] in file.value.digests(from: first) }, completion: { self.send($0, from: first) })
     }
 
     private func send(_ digests: [UInt8], from first: Int) {
@@ -100,10 +98,7 @@ final class SnapshotReceiver: @unchecked Sendable {
     private func write(_ bytes: [UInt8]?, count: Int) {
         backlog += count
         if backlog > context.configuration.maxSnapshotBacklogBytes { connection.pauseReading() }
-        context.disk.submit { [self] _ in
-            let failure = file.write(bytes)
-            context.loop.execute { self.wrote(count, failure) }
-        }
+        context.onDisk({ [file] in file.value.write(bytes) }, completion: { self.wrote(count, $0) })
     }
 
     private func wrote(_ count: Int, _ failure: String?) {
@@ -115,20 +110,22 @@ final class SnapshotReceiver: @unchecked Sendable {
     private func finish(_ message: Message, _ checksum: UInt32) {
         guard case .snapshot(let metadata) = message.body else { return fail("the header is no snapshot message") }
         state = .finishing
-        context.disk.submit { [self] _ in
-            let result = file.finish(metadata, checksum: checksum) { context.inbox.verifySnapshot(message, file: $0) }
-            context.loop.execute { self.finished(result, message) }
+        context.onDisk { [file, inbox = context.inbox] in
+            let result = file.value.finish(metadata, checksum: checksum) { inbox.verifySnapshot(message, file: $0) }
+            return (result, file.value.syncTime)
+        } completion: { result, syncTime in
+            self.finished(result, message, syncTime: syncTime)
         }
     }
 
-    private func finished(_ result: Result<String, SnapshotFailure>, _ message: Message) {
+    private func finished(_ result: Result<String, SnapshotFailure>, _ message: Message, syncTime: TimeAmount) {
         guard case .finishing = state, !context.isClosed else { return }
         switch result {
         case .success(let path):
             let nanoseconds = (NIODeadline.now() - startedAt).nanoseconds
             counters?.snapshotReceive.observe(nanoseconds: UInt64(max(0, nanoseconds)))
             context.inbox.snapshotSaved(
-                nanoseconds: UInt64(max(0, nanoseconds)), syncNanoseconds: UInt64(max(0, file.syncTime.nanoseconds)))
+                nanoseconds: UInt64(max(0, nanoseconds)), syncNanoseconds: UInt64(max(0, syncTime.nanoseconds)))
             end(succeeded: true)
             if case .snapshot(let metadata) = message.body {
                 context.inbox.report(
@@ -193,7 +190,7 @@ final class SnapshotReceiver: @unchecked Sendable {
     private func fail(_ reason: String, keepsFile: Bool = false) {
         if case .ended = state { return }
         context.note(.warning, "the snapshot from member \(hex(sender.id)) failed: \(reason)")
-        context.disk.submit { [file] _ in keepsFile ? file.close() : file.discard() }
+        context.disk.submit { [file] _ in keepsFile ? file.value.close() : file.value.discard() }
         end(succeeded: false)
         connection.sendLast(.snapshotResult, [1] + Array(reason.utf8), reason: reason)
         connection.resumeReading()

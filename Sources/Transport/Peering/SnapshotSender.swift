@@ -1,5 +1,6 @@
 // Sends one snapshot file. It uses a separate connection, so heartbeats need not wait behind it.
 
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -14,7 +15,7 @@ struct OutgoingSnapshot: Sendable {
 
 /// One outgoing transfer. It succeeds only when the receiver confirms that the file is durable. Used only on the
 /// event loop, except for `file`.
-final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
+final class SnapshotSender: PeerConnectionOwner {
     private enum State {
         case dialling
         case handshaking(PeerConnection)
@@ -30,13 +31,12 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
     private let urls: [String]
     private let counters: PeerCounters
     private let context: PeerContext
-    private let file: OutgoingFile
+    private let file: Handover<OutgoingFile>
     private let length: UInt64
     /// Bytes of the file that have been sent or reused.
     private var offset: UInt64 = 0
     private var reusedBytes: UInt64 = 0
-    /// Whether the receiver keeps the file of an interrupted transfer. Earlier releases do not.
-    private var resumes = false
+
     /// The digests of the blocks that the receiver has, one after the other, and whether more will follow.
     private var digests: [UInt8] = []
     private var awaitsDigests = false
@@ -59,7 +59,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         self.counters = counters
         self.context = context
         length = request.source.byteCount
-        file = OutgoingFile(source: request.source, chunkBytes: context.configuration.snapshotChunkBytes)
+        file = Handover(OutgoingFile(source: request.source, chunkBytes: context.configuration.snapshotChunkBytes))
     }
 
     private var target: String { "the snapshot to member \(hex(message.to))" }
@@ -113,8 +113,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         }
         state = .streaming(connection)
         progressAt = .now()
-        resumes = (try? Hello(decoding: payload, isRejection: false))?.resumesSnapshots ?? false
-        awaitsDigests = resumes
+        awaitsDigests = true
         var header = ByteBuffer()
         header.writeFrame(.snapshotHeader, littleEndianBytes(length) + PeerMessage.raft(message).encoded())
         write(header, connection)
@@ -163,17 +162,14 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         let digest = start < digests.count ? Array(digests[start..<start + SnapshotBlock.digestBytes]) : nil
         if digest == nil, awaitsDigests { return }
         if NIODeadline.now() < nextReadAt, hurry == nil {
-            pause = context.loop.scheduleTask(deadline: nextReadAt) { [self] in
+            pause = context.loop.assumeIsolated().scheduleTask(deadline: nextReadAt) { [self] in
                 pause = nil
                 pump()
             }
             return
         }
         isReading = true
-        context.disk.submit { [self] _ in
-            let step = file.next(unlessEqualTo: digest)
-            context.loop.execute { self.read(step) }
-        }
+        context.onDisk({ [file] in file.value.next(unlessEqualTo: digest) }, completion: read)
     }
 
     /// Why no limit applies to the rate; nil while one does.
@@ -234,7 +230,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         case .streaming:
             if progressAt + limits.snapshotIdleTimeout <= now { interrupt("no progress") }
             // After a partition, a new connection continues much sooner than TCP would repeat the lost segments.
-            if resumes, counters[.isActive] == 0, progressAt + limits.pingTimeout <= now {
+            if counters[.isActive] == 0, progressAt + limits.pingTimeout <= now {
                 interrupt("the member does not respond")
             }
         case .waiting:
@@ -244,7 +240,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
 
     /// Ends a transfer whose connection is broken.
     private func interrupt(_ reason: String) {
-        fail(reason, resumes ? .interrupted(reusedBytes: reusedBytes) : .failed)
+        fail(reason, .interrupted(reusedBytes: reusedBytes))
     }
 
     func fail(_ reason: String, _ outcome: SnapshotOutcome = .failed) {
@@ -270,7 +266,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
             connection.close("snapshot transfer ended")
         case .dialling, .ended: break
         }
-        context.disk.submit { [file] _ in file.close() }
+        context.disk.submit { [file] _ in file.value.close() }
         completion(outcome)
     }
 }

@@ -32,7 +32,7 @@ package enum SnapshotFileName {
 }
 
 /// A snapshot that is being sent. Used only on the disk thread.
-final class OutgoingFile: @unchecked Sendable {
+final class OutgoingFile {
     /// The frames for the next bytes of the file.
     struct Step: Sendable {
         var frames = ByteBuffer()
@@ -82,7 +82,9 @@ final class OutgoingFile: @unchecked Sendable {
             step.frames.writeFrame(.snapshotKeep, [])
         }
         offset += UInt64(wanted)
-        (step.byteCount, step.isReused, step.isLast) = (wanted, isReused, offset == source.byteCount)
+        step.byteCount = wanted
+        step.isReused = isReused
+        step.isLast = offset == source.byteCount
         if step.isLast {
             step.frames.writeFrame(.snapshotEnd, littleEndianBytes(checksum))
             close()
@@ -94,7 +96,7 @@ final class OutgoingFile: @unchecked Sendable {
 }
 
 /// A file that is being received. Used only on the disk thread.
-final class IncomingFile: @unchecked Sendable {
+final class IncomingFile {
     private let disk = PosixDisk()
     private let directory: String
     private let partialPath: String

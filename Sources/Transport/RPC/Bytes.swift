@@ -1,4 +1,3 @@
-import CMoonraftNGHTTP2
 import Glibc
 
 /// Whether two byte ranges of equal length hold the same bytes.
@@ -6,13 +5,6 @@ import Glibc
 func equalBytes(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
     guard let left = a.baseAddress, let right = b.baseAddress else { return a.count == b.count }
     return memcmp(left, right, a.count) == 0
-}
-
-/// The bytes of one of nghttp2's counted buffers.
-@inline(__always)
-func rcbufBytes(_ buffer: OpaquePointer) -> UnsafeRawBufferPointer {
-    let vector = nghttp2_rcbuf_get_buf(buffer)
-    return UnsafeRawBufferPointer(start: vector.base, count: vector.len)
 }
 
 extension UnsafeRawBufferPointer {

@@ -5,7 +5,7 @@
 package struct ConnectionLimits: Equatable, Sendable {
     /// Open streams per connection. etcd allows 2^32−1. This is far more than a client library opens, and still limits
     /// what one connection can cost.
-    package var maximumConcurrentStreams = 65_536
+    package var maxConcurrentStreams = 65_536
     /// Receive window of each stream in bytes.
     package var streamWindowBytes = 1 << 20
     /// Receive window of each connection in bytes.

@@ -7,6 +7,7 @@ import NIOCore
 /// connection once afterwards. The length is limited by the number of requests in flight: every element completes one
 /// call, or is one batch of events from a bounded queue.
 package final class LoopOutbox<Element>: @unchecked Sendable {
+    // Unchecked: `state` is locked, and the event loop is the owner of `deliver`.
     private struct State {
         var pending: [Element] = []
         var isScheduled = false
@@ -49,6 +50,7 @@ package final class LoopOutbox<Element>: @unchecked Sendable {
                 swap(&taken, &state.pending)
                 return taken
             }
+            loop.assertOwner()
             // This loop may have waited for a disk since it last read the time.
             loop.now = .now()
             loop.batch {

@@ -93,7 +93,9 @@ struct OutputQueue: ~Copyable {
     /// Drops everything and frees large buffers.
     mutating func removeAll() {
         segments = []
-        (blockOffset, uncovered, count) = (0, 0, 0)
+        blockOffset = 0
+        uncovered = 0
+        count = 0
         resetWhenEmpty()
     }
 
@@ -163,7 +165,8 @@ struct OutputQueue: ~Copyable {
     }
 
     private mutating func resetWhenEmpty() {
-        (start, end) = (0, 0)
+        start = 0
+        end = 0
         if capacity > Self.keepBytes {
             base?.deallocate()
             base = nil

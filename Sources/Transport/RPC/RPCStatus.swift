@@ -1,3 +1,6 @@
+import MoonraftBase
+import MoonraftText
+
 /// The canonical gRPC status codes, with their numbers on the wire.
 @usableFromInline package enum RPCCode: UInt8, Sendable, CaseIterable {
     case ok = 0
@@ -48,10 +51,45 @@
 package struct RPCStatus: Error, Sendable, Equatable, CustomStringConvertible {
     package let code: RPCCode
     package let message: String
+    /// The id of the binding that has rejected the request.
+    package private(set) var plugin: String?
+    private let givenReason: ErrorReason?
 
-    package init(_ code: RPCCode, _ message: String) {
+    /// - Parameter reason: needed only with a message of our own. etcd's messages imply theirs.
+    package init(_ code: RPCCode, _ message: String, reason: ErrorReason? = nil) {
         self.code = code
         self.message = message
+        givenReason = reason
+    }
+
+    /// A plugin has rejected a request, or has failed.
+    package init(_ code: RPCCode, plugin: String, _ text: String) {
+        self.init(code, "plugin \(plugin): \(text)", reason: .policy)
+        self.plugin = plugin
+    }
+
+    /// Nil if the code says all that a program needs to know.
+    package var reason: ErrorReason? { code == .ok ? nil : givenReason ?? ErrorReason(etcdMessage: message) }
+
+    /// The same status with a longer message.
+    package func appending(_ text: String) -> RPCStatus {
+        var status = RPCStatus(code, message + text, reason: reason)
+        status.plugin = plugin
+        return status
+    }
+
+    /// The trailing metadata that describes this status.
+    var trailers: [(String, String)] {
+        guard let reason else { return [] }
+        var trailers = [(Trailer.reason, reason.rawValue)]
+        if reason.hadNoEffect { trailers.append((Trailer.hadNoEffect, "true")) }
+        if let plugin { trailers.append((Trailer.plugin, String(decoding: Percent.encode(plugin), as: UTF8.self))) }
+        return trailers
+    }
+
+    /// Compares what every gRPC client sees.
+    package static func == (left: Self, right: Self) -> Bool {
+        left.code == right.code && left.message == right.message
     }
 
     /// Success, with an empty message.

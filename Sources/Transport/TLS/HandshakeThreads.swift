@@ -9,13 +9,13 @@ import NIOCore
 /// busy CPU. With a lower priority they were stopped for seconds while they held a lock of the memory allocator, and
 /// event loops waited for it.
 package final class HandshakeThreads: @unchecked Sendable {
-    // Unchecked: `lock` guards `jobs` and `isStopped`.
+    // Unchecked: guarded by `lock`, a condition lock, which a `Mutex` cannot replace.
 
     package typealias Job = @Sendable () -> Void
 
     /// The maximum number of queued jobs, for all connections. Two threads need a few seconds for them, and no client
     /// waits longer.
-    package static let maximumWaiting = 4096
+    package static let maxWaiting = 4096
 
     private let limit: Int
     /// Its value is true while there is something to do.
@@ -25,7 +25,7 @@ package final class HandshakeThreads: @unchecked Sendable {
     private var laterJobs = CircularBuffer<Job>()
     private var isStopped = false
 
-    package init(count: Int, limit: Int = HandshakeThreads.maximumWaiting) {
+    package init(count: Int, limit: Int = HandshakeThreads.maxWaiting) {
         self.limit = limit
         for _ in 0..<max(1, count) { start() }
     }

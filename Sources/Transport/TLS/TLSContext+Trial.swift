@@ -2,7 +2,7 @@ import NIOCore
 
 extension TLSContext {
     /// TLS 1.2 needs three rounds, and a server of TLS 1.3 that asks for another key as many.
-    private static let maximumRounds = 8
+    private static let maxRounds = 8
 
     /// Runs a handshake in memory, to find a mistake before another process does.
     ///
@@ -12,8 +12,9 @@ extension TLSContext {
         guard let dialer = TLSSession(client, host: host), let acceptor = TLSSession(server) else {
             return (.client, "out of memory")
         }
-        var (input, done) = (ByteBuffer(), Set<Side>())
-        for _ in 0..<maximumRounds {
+        var input = ByteBuffer()
+        var done = Set<Side>()
+        for _ in 0..<maxRounds {
             for (side, session) in [(Side.client, dialer), (.server, acceptor)] where !done.contains(side) {
                 let status = session.handshake(&input)
                 if status == .failed { return (side, session.failure) }

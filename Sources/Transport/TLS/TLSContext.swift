@@ -23,7 +23,7 @@ package final class TLSContext: Sendable {
         /// A server asks for a certificate and rejects clients without one. A client checks the server's.
         package var verifiesPeer: Bool
         package var minimumVersion = Version.tls12
-        package var maximumVersion: Version?
+        package var maxVersion: Version?
         package var ciphers = TLSCiphers()
         /// Protocols offered or accepted by ALPN, the preferred one first.
         package var protocols: [String] = []
@@ -111,7 +111,7 @@ extension TLSContext.Options {
                                         raw.revocations = revocations
                                         raw.verification = verifiesPeer ? CTLS_VERIFY_REQUIRED : CTLS_VERIFY_NONE
                                         raw.minimum_version = minimumVersion.raw
-                                        raw.maximum_version = maximumVersion?.raw ?? CTLS_ANY_VERSION
+                                        raw.maximum_version = maxVersion?.raw ?? CTLS_ANY_VERSION
                                         raw.ciphers = ciphers.upTo12.isEmpty ? nil : lists[0]
                                         raw.ciphers_tls13 = ciphers.from13.isEmpty ? nil : lists[1]
                                         raw.protocols = protocols

@@ -46,7 +46,7 @@ struct FileStamp: Equatable, Sendable {
 
 extension TLSFiles {
     /// CA bundles are a few hundred kilobytes, long revocation lists a few megabytes.
-    private static let maximumBytes = 64 << 20
+    private static let maxBytes = 64 << 20
 
     static func read(_ part: Part, _ path: String) throws(Problem) -> [UInt8] {
         func problem(_ reason: String) -> Problem { Problem(part: part, path: path, reason: reason) }
@@ -58,10 +58,10 @@ extension TLSFiles {
         guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
             throw problem("is not a file")
         }
-        guard status.st_size <= maximumBytes else { throw problem("has more than \(maximumBytes >> 20) MiB") }
+        guard status.st_size <= maxBytes else { throw problem("has more than \(maxBytes >> 20) MiB") }
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 64 << 10)
-        while bytes.count <= maximumBytes {
+        while bytes.count <= maxBytes {
             let count = Glibc.read(descriptor, &buffer, buffer.count)
             if count < 0, errno == EINTR { continue }
             guard count >= 0 else { throw problem("cannot be read: \(String(cString: strerror(errno)))") }
@@ -84,7 +84,7 @@ package struct TLSCertificateInfo: Sendable, Equatable {
     package let expires: Int64
 
     /// The maximum number of certificates that are inspected in one file. Larger bundles are system trust stores.
-    private static let maximumPerFile = 16
+    private static let maxPerFile = 16
 
     static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateInfo] {
         bytes.withBytes { bytes in
@@ -94,7 +94,7 @@ package struct TLSCertificateInfo: Sendable, Equatable {
             }
             var found: [TLSCertificateInfo] = []
             var raw = ctls_certificate_info()
-            while found.count < maximumPerFile, ctls_certificate_info(bytes, found.count, &raw) != 0 {
+            while found.count < maxPerFile, ctls_certificate_info(bytes, found.count, &raw) != 0 {
                 let name = withUnsafeBytes(of: raw.name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
                 found.append(TLSCertificateInfo(part: part, name: name, expires: raw.expires))
             }

@@ -12,7 +12,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     package typealias OutboundOut = ByteBuffer
 
     /// Bytes that the protocol may send before the handshake is complete.
-    private static let maximumEarlyBytes = 16 << 20
+    private static let maxEarlyBytes = 16 << 20
     /// After a rejection, input is discarded for this time, so that the peer can read the reason.
     private static let lingerTime = TimeAmount.seconds(1)
 
@@ -220,7 +220,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         switch phase {
         case .open: break
         case .waiting, .working:
-            guard plain.readableBytes <= Self.maximumEarlyBytes else {
+            guard plain.readableBytes <= Self.maxEarlyBytes else {
                 promise?.fail(ChannelError.ioOnClosedChannel)
                 return reject(context, TLSRejection(.handshake, "too much output before the end of the handshake"))
             }

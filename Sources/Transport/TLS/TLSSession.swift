@@ -1,11 +1,13 @@
 import CMoonraftTLS
+import MoonraftBase
 import NIOCore
 
 /// One TLS connection without its socket.
 ///
-/// One thread at a time uses it: the connection's event loop, or a handshake thread to which the loop has handed it.
-/// That is why it may be marked Sendable.
+/// Unchecked: one thread at a time is the owner: the connection's event loop, or a handshake thread to which the loop has handed it.
+///
 final class TLSSession: @unchecked Sendable {
+    private let owner = ThreadOwner()
     enum Status {
         case wantsInput
         case done
@@ -29,6 +31,8 @@ final class TLSSession: @unchecked Sendable {
 
     /// Continues the handshake. Later bytes stay in `input`.
     func handshake(_ input: inout ByteBuffer) -> Status {
+        owner.assertCurrent()
+        defer { owner.release() }
         let (status, unread) = input.withUnsafeReadableBytes { bytes in
             ctls_set_input(handle, bytes.baseAddress, bytes.count)
             defer { ctls_set_input(handle, nil, 0) }
@@ -52,7 +56,9 @@ final class TLSSession: @unchecked Sendable {
 
     /// Decrypts all of `input` and appends the result to `output`. An incomplete record waits in the session.
     func decrypt(_ input: ByteBuffer, into output: inout ByteBuffer) -> Status {
-        input.withUnsafeReadableBytes { bytes in
+        owner.assertCurrent()
+        defer { owner.release() }
+        return input.withUnsafeReadableBytes { bytes in
             ctls_set_input(handle, bytes.baseAddress, bytes.count)
             defer { ctls_set_input(handle, nil, 0) }
             var status = CTLS_WANTS_ROOM
@@ -70,7 +76,9 @@ final class TLSSession: @unchecked Sendable {
 
     /// Encrypts all of `input` in as few records as possible and appends them to `output`. Returns false on failure.
     func encrypt(_ input: ByteBuffer, into output: inout ByteBuffer) -> Bool {
-        input.withUnsafeReadableBytes { bytes in
+        owner.assertCurrent()
+        defer { owner.release() }
+        return input.withUnsafeReadableBytes { bytes in
             guard let start = bytes.baseAddress, bytes.count > 0 else { return true }
             var isGood = false
             output.writeWithUnsafeMutableBytes(minimumWritableBytes: ctls_encrypted_size(bytes.count)) { room in
@@ -88,6 +96,8 @@ final class TLSSession: @unchecked Sendable {
 
     /// The session's own output: handshake messages, alerts, tickets.
     func takeOutput() -> ByteBuffer? {
+        owner.assertCurrent()
+        defer { owner.release() }
         let bytes = ctls_output(handle)
         guard bytes.count > 0 else { return nil }
         defer { ctls_clear_output(handle) }

@@ -62,7 +62,9 @@ final class Link: Sendable {
         private let carriesResponses: Bool
 
         init(to other: any Channel, _ state: State, carriesResponses: Bool) {
-            (self.other, self.state, self.carriesResponses) = (other, state, carriesResponses)
+            self.other = other
+            self.state = state
+            self.carriesResponses = carriesResponses
         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -33,7 +33,8 @@ func makeClient(
 ) throws -> MoonraftClient {
     var configuration = ClientConfiguration(endpoints: endpoints)
     configuration.shufflesEndpoints = false
-    (configuration.keepaliveTime, configuration.keepaliveTimeout) = (.milliseconds(500), .seconds(2))
+    configuration.keepaliveTime = .milliseconds(500)
+    configuration.keepaliveTimeout = .seconds(2)
     change(&configuration)
     return try MoonraftClient(configuration: configuration)
 }

@@ -140,7 +140,8 @@ final class TestServer {
     /// Runs `body` while the first loop stands still. The server then finds all that `body` has sent at once, so none
     /// of its time limits can end between two steps.
     func paused<Value>(_ body: () throws -> Value) rethrows -> Value {
-        let (stands, goesOn) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        let stands = DispatchSemaphore(value: 0)
+        let goesOn = DispatchSemaphore(value: 0)
         server.loops[0].eventLoop.execute {
             stands.signal()
             goesOn.wait()

@@ -94,7 +94,9 @@ final class TestAuthority: Sendable {
     /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks and
     /// listening sockets of other tests for a moment.
     private static let shell: Mutex<(process: Process, input: Pipe, output: Pipe)> = {
-        let (process, input, output) = (Process(), Pipe(), Pipe())
+        let process = Process()
+        let input = Pipe()
+        let output = Pipe()
         process.executableURL = URL(filePath: "/bin/sh")
         process.standardInput = input
         process.standardOutput = output

@@ -14,7 +14,7 @@ import pytest
 import h2raw
 from clusters import ELECTION_SECONDS, accepts, leader_and_followers
 from harness import METHODS, M, Server, eventually, failure, prefix_end, put_op, range_op, refused
-from test_plugins import AUDITOR, Plugins
+from plugin_files import AUDITOR, Plugins
 
 pytestmark = pytest.mark.profiles
 

@@ -9,7 +9,7 @@ import pytest
 
 import differential
 from differential_watch import Told
-from test_plugins import AUDITOR, Plugins
+from plugin_files import AUDITOR, Plugins
 
 pytestmark = pytest.mark.moonraft
 

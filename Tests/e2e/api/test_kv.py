@@ -8,13 +8,11 @@ import grpc
 import pytest
 
 from harness import M, failure, prefix_end, refused
+from kv_constants import ASCEND, CREATE, DESCEND, FUTURE, KEY, MOD, NONE, VALUE, VERSION
 
 pytestmark = pytest.mark.profiles
 
-KEY, VERSION, CREATE, MOD, VALUE = range(5)
-NONE, ASCEND, DESCEND = range(3)
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
-FUTURE = "etcdserver: mvcc: required revision is a future revision"
 
 
 def keys(response):

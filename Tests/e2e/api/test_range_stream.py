@@ -3,7 +3,7 @@
 import pytest
 
 from harness import failure, prefix_end, put_op, refused
-from test_kv import DESCEND, FUTURE, VALUE
+from kv_constants import DESCEND, FUTURE, VALUE
 
 pytestmark = pytest.mark.etcd_differs("it has no RangeStream", before="3.7")
 #: It bounds the messages, too, give or take one value.

@@ -16,7 +16,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS
 from harness import ETCDCTL_35, ROOT, SERVER_BINARY, Server, compare, delete_op, eventually, failure, put_op, refused, run, txn_op
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

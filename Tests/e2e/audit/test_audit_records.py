@@ -19,9 +19,9 @@ from cluster import Cluster
 from clusters import FLAGS as CLUSTER_FLAGS
 from harness import (ROOT, SERVER_BINARY, Server, compare, delete_op, eventually, failure, free_port, moonctl_binary, put_op,
                      range_op, run, txn_op)
+from plugin_files import reload
+from plugin_sets import LIMIT, Shared
 from receivers import Webhook
-from test_plugin_sets import LIMIT, Shared
-from test_plugins import reload
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

@@ -6,11 +6,8 @@ Method: one member with the bundled plugin `audit-log`; a preloaded library make
 
 import json
 import shutil
-import subprocess
 import threading
 import time
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -18,23 +15,16 @@ from cluster import Cluster
 from clusters import FLAGS
 from gateway import Stream, ask
 from harness import ROOT, Server, eventually, failure, moonctl_binary, run
+from plugin_files import Plugins, reload
+from plugin_sets import Shared
 from receivers import Webhook
-from test_plugin_sets import Shared
-from test_plugins import Plugins, reload
+from stalled_disk import COMPILER, fault, library
 
-COMPILER = next(filter(None, map(shutil.which, ("cc", "clang"))), None)
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120), pytest.mark.skipif(COMPILER is None, reason="no C compiler")]
 
 WRITES_ONLY = 'rules = [{ level = "none", rpcs = ["range", "watch", "lease_keep_alive", "status"] }]\n'
 AUDIT = '[[plugin]]\nname = "audit-log"\nfailure.audit = "%s"\n[plugin.config]\n%s'
 TOO_LATE = ("FAILED_PRECONDITION", "plugin audit: the audit record cannot be written in time")
-
-
-@pytest.fixture(scope="module")
-def library(tmp_path_factory):
-    built = tmp_path_factory.mktemp("library") / "stalled_disk.so"
-    subprocess.run([COMPILER, "-shared", "-fPIC", "-o", built, Path(__file__).with_name("stalled_disk.c")], check=True)
-    return built
 
 
 @pytest.fixture
@@ -53,15 +43,6 @@ def start(tmp_path, binary, library):
     yield start
     for member in started:
         member.kill()
-
-
-@contextmanager
-def fault(member, name):
-    (member.directory / name).touch()
-    try:
-        yield
-    finally:
-        (member.directory / name).unlink()
 
 
 def page(member, path):

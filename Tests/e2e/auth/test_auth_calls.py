@@ -13,7 +13,7 @@ import pytest
 import access_model
 from accounts import (
     BAD_TOKEN, BOTH, DENIED, FLAGS, NO_USER, READ, WRITE, add_user, bearing, password, sign_in, switch_on)
-from harness import IS_ETCD, METHODS, M, etcd_before
+from harness import IS_ETCD, M, METHODS, NOT_APPLICABLE, etcd_before
 
 NOBODY, ANYONE, ROOT = "nobody", "anyone", "root"
 #: What each method needs, and a request that does no harm when it is served. Root is not asked where that is impossible.
@@ -122,7 +122,7 @@ def test_who_may_call(callers, method):
 def test_pages_need_no_user(server, callers, page):
     """A load balancer and Prometheus have none."""
     if etcd_before("3.5.11") and page in ("livez", "readyz"):
-        pytest.skip("came with 3.5.11")
+        pytest.skip(NOT_APPLICABLE + "came with 3.5.11")
     with urllib.request.urlopen("%s/%s" % (server.url, page), timeout=10) as reply:
         assert reply.status == 200 and reply.read()
 
@@ -199,7 +199,7 @@ def test_unlock(callers, candidate):
 @pytest.mark.parametrize("method", ["Election.Leader", "Election.Observe"])
 def test_who_leads(callers, candidate, method):
     if IS_ETCD and method == "Election.Observe":
-        pytest.skip("etcd ends the stream without an error")
+        pytest.skip(NOT_APPLICABLE + "etcd ends the stream without an error")
     name = b"q/b%d" % next(_serial)
     callers["root"].call("Election.Campaign", name=name, value=b"secret")
     check(candidate, method, M.LeaderRequest(name=name))

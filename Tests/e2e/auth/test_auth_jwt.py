@@ -4,24 +4,16 @@ Method: tokens of the server are taken apart, changed, and signed anew with open
 """
 
 import base64
-import hashlib
-import hmac
 import json
-import subprocess
 import time
 
 import pytest
 
-from accounts import (
-    BAD_TOKEN, BOTH, OLD_REVISION, REFUSALS, add_user, bearing, sign_in_again, switch_on, token)
+from accounts import BAD_TOKEN, BOTH, OLD_REVISION, REFUSALS, add_user, bearing, sign_in_again, switch_on, token
 from harness import IS_ETCD, Server, failure, refused, run, run_to_end
+from web_tokens import encode, signed
 
 LIFETIME = 5
-
-
-def encode(content):
-    data = content if isinstance(content, bytes) else json.dumps(content).encode()
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def decode(part):
@@ -62,18 +54,6 @@ def root(member):
 def visitor(member, root):
     with member.client() as client:
         yield client
-
-
-def signed(header, claims, key=None, secret=None):
-    """A token with an RSA signature, with an HMAC, or with none."""
-    text = encode(header) + "." + encode(claims)
-    signature = b""
-    if key:
-        signature = subprocess.run(["openssl", "dgst", "-sha256", "-sign", str(key)], input=text.encode(),
-                                   capture_output=True, check=True).stdout
-    if secret:
-        signature = hmac.new(secret, text.encode(), hashlib.sha256).digest()
-    return text + "." + encode(signature)
 
 
 def test_the_claims_are_etcds(root, visitor):

@@ -12,7 +12,7 @@ import gateway
 from accounts import DENIED, READ, add_user, bearing, permit, sign_in_again, switch_on, token
 from cluster import Cluster
 from harness import Client, eventually, failure, range_op
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.moonraft]
 KEY, ROUND_TRIP = b"k", 0.4

@@ -11,7 +11,7 @@ import pytest
 import h2raw
 from accounts import BAD_TOKEN, BOTH, DENIED, FLAGS, NO_USER, READ, add_user, bearing, permission, sign_in, switch_on
 from harness import METHODS, ROOT, Server, compare, failure, put_op, range_op, refused, txn_op
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = pytest.mark.moonraft
 

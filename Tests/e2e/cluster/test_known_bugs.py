@@ -7,7 +7,6 @@ faulty disks. Members are cut off, stopped, and told that their disk failed.
 import errno
 import threading
 import time
-import urllib.request
 from contextlib import contextmanager
 
 import grpc
@@ -17,6 +16,7 @@ import faultfs
 from cluster import Cluster
 from clusters import ELECTION_SECONDS, FLAGS, accepts, found_somewhere, hand_over, leader_and_followers, put_somewhere
 from harness import DELETE, PUT, Client, brief, eventually, failure, prefix_end, put_op, range_op
+from member_state import equal_hashes, metric
 from wire import M
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("whole"), pytest.mark.moonraft]
@@ -34,32 +34,6 @@ def cluster(tmp_path_factory, binary):
             if member.disk:
                 member.disk.journals = False
         yield made.start()
-
-
-def metric(member, name):
-    with urllib.request.urlopen(member.url + "/metrics", timeout=5) as reply:
-        for line in reply.read().decode().splitlines():
-            if line.startswith(name + " "):
-                return float(line.rsplit(" ", 1)[1])
-    raise AssertionError("no metric " + name)
-
-
-def equal_hashes(cluster):
-    """HashKV of all members at one revision, once all of them have it."""
-    def ask():
-        try:
-            return cluster.list()[0].client.revision()
-        except grpc.RpcError:  # one that was killed may not listen yet
-            return None
-    revision = eventually(ask, 15)
-
-    def hashes():
-        try:
-            return [m.client.call("Maintenance.HashKV", revision=revision, timeout=3).hash for m in cluster.list()]
-        except grpc.RpcError:
-            return None
-    found = eventually(hashes, 15)
-    assert len(set(found)) == 1, {m.name: h for m, h in zip(cluster.list(), found)}
 
 
 @contextmanager

@@ -8,9 +8,9 @@ import json
 import pytest
 
 from accounts import BOTH, DENIED, add_user
+from backup_files import backups, flags, revision
 from harness import ROOT, SERVER_BINARY, eventually, failure, run
 from production import Production
-from test_backups import backups, flags, revision
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 

@@ -6,12 +6,12 @@ Method: a preloaded library makes the disk of one member hang; a plugin's timer 
 import pytest
 
 from clusters import http_status
+from etcd_directories import ETCD
 from harness import Command, Server, failure, moonctl_binary
+from migration import migrate
 from mistakes import NOT_SERVING, PATIENCE, SERVING, Site, alarms, never, read, says, until, write
+from stalled_disk import COMPILER, fault, library  # noqa: F401
 from swapping import Member
-from test_audit_stall import COMPILER, fault, library  # noqa: F401
-from test_etcd_directories import ETCD
-from test_migrate import migrate
 from wire import M
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]

@@ -15,7 +15,7 @@ import pytest
 from cluster import Cluster
 from clusters import ELECTION_SECONDS, FLAGS, accepts, leader_and_followers
 from harness import Client, eventually
-from test_known_bugs import equal_hashes, metric
+from member_state import equal_hashes, metric
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.moonraft]
 

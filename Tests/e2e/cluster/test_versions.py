@@ -16,7 +16,7 @@ import pytest
 
 from accounts import BOTH, add_user
 from gateway import ask
-from harness import SERVER_BINARY, eventually, refused, run
+from harness import NOT_APPLICABLE, SERVER_BINARY, eventually, refused, run
 from production import Production, Release
 from shop import ctl, write_plugin
 
@@ -28,9 +28,9 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
 @pytest.fixture
 def production(tmp_path):
     if not (PREVIOUS / "bin/moonraft").exists():
-        pytest.skip("needs a build of the previous release; run `make test-upgrade`")
+        pytest.skip(NOT_APPLICABLE + "needs a build of the previous release; run `make test-upgrade`")
     release = Release(PREVIOUS / "bin/moonraft", PREVIOUS / "bin/moonctl", PREVIOUS / "plugins")
-    assert run([release.server, "--version"]).stdout != run([SERVER_BINARY, "--version"]).stdout
+    assert run([release.server, "version"]).stdout != run([SERVER_BINARY, "version"]).stdout
     with Production(tmp_path, release=release) as made:
         with made.start().members[0].client() as root:
             add_user(root, "ann", (BOTH, b"/shop/", b"/shop0"))
@@ -67,16 +67,19 @@ class Writer(threading.Thread):
         self.join()
 
 
-def restart(member, binary, flags=()):
+HOLD = {"MOONRAFT_CLUSTER_MAX_FEATURE_LEVEL": "0.5"}
+
+
+def restart(member, binary, variables=None):
     assert member.terminate(30) == 0, member.tail()
-    member.binary, member.flags = binary, list(flags)
+    member.binary = binary
+    member.env = {name: value for name, value in member.env.items() if name not in HOLD} | (variables or {})
     member.spawn()
     member.wait_ready()
 
 
-def have_checksums(production, value):
-    return all("\nmoonraft_database_checksums %d\n" % value in ask(member, "/metrics", method="GET")[1]
-               for member in production.members)
+def can_go_back(member):
+    return "\nmoonraft_feature_level_pending 1\n" in ask(member, "/metrics", method="GET")[1]
 
 
 def check(production, writer):
@@ -109,17 +112,16 @@ def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(productio
             assert [event.kv.value for event in watch.events(2)] == [b"m1", b"m2"]
 
         assert "Would be rejected" in ctl(first, "put", "/policy/json/a", "{", "--dry-run", check=False).stdout
-        assert "records of m3 may be missing: runs version" in ctl(first, "audit", check=False).stderr
+        assert "missing" not in ctl(first, "audit").stderr
         package = write_plugin(production.directory)
-        assert "upgrade all members" in ctl(first, "plugin", "push", package, "-m", "why", check=False).stderr
+        ctl(first, "plugin", "push", package, "-m", "why")
+        assert can_go_back(first) and can_go_back(second)
 
         restart(last, SERVER_BINARY)
-        eventually(lambda: have_checksums(production, 1), 60)
+        eventually(lambda: not any(map(can_go_back, production.members)), 20)
         writer.wait_for_more()
     check(production, writer)
 
-    eventually(lambda: ctl(last, "plugin", "push", package, "-m", "why", check=False).returncode == 0, 20)
-    # A test of the previous release's key-validation expects an error in its old wording.
     for command in ("activate", "rollback"):
         ctl(last, "plugin", command)
     ctl(last, "plugin", "activate", "2")
@@ -133,26 +135,42 @@ def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(productio
         run([SERVER_BINARY, "audit", "verify", member.data / "sinks/audit/audit.jsonl"])
 
 
-def test_the_cluster_goes_back_without_downtime(production):
-    """The steps are those of "Rollback" in UPGRADING.md."""
+def test_a_held_upgrade_is_rolled_back_by_a_rolling_restart(production):
+    """The steps are those of "Upgrade" in docs/operating/cluster.md. The variable stays for the way back."""
     with Writer(production.members) as writer:
-        for flags, checksums in (([], 1), (["--storage.checksums=false"], 0)):
+        for binary in (SERVER_BINARY, production.release.server, SERVER_BINARY):
             for member in production.members:
                 writer.wait_for_more()
-                restart(member, SERVER_BINARY, flags)
-            eventually(lambda: have_checksums(production, checksums), 60)
+                restart(member, binary, HOLD)
+        writer.wait_for_more()
+        assert all(map(can_go_back, production.members))
         for member in production.members:
-            assert member.terminate(30) == 0
-            (member.data / "member/term").unlink()
-            member.binary, member.flags = production.release.server, []
-            member.spawn()
-            member.wait_ready()
-            writer.wait_for_more()
+            restart(member, SERVER_BINARY)
+        eventually(lambda: not any(map(can_go_back, production.members)), 20)
     check(production, writer)
+
+
+def test_the_previous_release_is_rejected_after_the_point_of_no_return(production):
+    first, _, last = production.members
+    for member in production.members:
+        restart(member, SERVER_BINARY)
+    eventually(lambda: not any(map(can_go_back, production.members)), 20)
+    assert last.terminate(30) == 0
+    last.binary = production.release.server
+    last.spawn()
+    eventually(lambda: "has feature level 0.6" in last.log_text(), 20)
+    with first.client() as root:
+        root.put(b"/shop/after")
+    last.kill()
+    last.binary = SERVER_BINARY
+    last.spawn()
+    last.wait_ready()
+    with last.client() as root:
+        assert root.get(b"/shop/after")
 
 
 def test_version_names_the_formats():
     said = run([SERVER_BINARY, "version"]).stdout
     assert said.splitlines()[0] == run([SERVER_BINARY, "--version"]).stdout.splitlines()[0]
-    for name in ("commit", "oldest peer", "peer protocol", "commands", "data directory", "snapshots"):
+    for name in ("commit", "oldest peer", "peer protocol", "commands", "feature levels", "data directory", "snapshots"):
         assert re.search(r"^%s {2,}\S" % name, said, re.MULTILINE), name

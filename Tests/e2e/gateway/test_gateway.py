@@ -17,9 +17,9 @@ import websocket
 import gateway
 from accounts import FLAGS, READ, add_user, password, switch_on, token
 from certificates import Authority, SecureServer
+from curl import curl
 from gateway import Stream, ask, b64, call
 from harness import Server, eventually, prefix_end, put_op, run
-from test_tls import curl
 
 pytestmark = pytest.mark.profiles
 

@@ -7,7 +7,6 @@ import json
 import os
 import socket
 import time
-from contextlib import contextmanager
 from pathlib import Path
 
 import grpc
@@ -18,6 +17,7 @@ from accounts import FLAGS as CHEAP, READ, add_user, password
 from browser import CHROMIUM, Browser
 from certificates import Authority, SecureServer
 from cluster import Cluster
+from console_pages import blank_page, show, sign_in
 from gateway import ask, b64, call, dial
 from harness import ROOT, Client, Server, eventually
 
@@ -33,16 +33,6 @@ def chromium(tmp_path_factory):
         pytest.skip("needs Chromium; scripts/install-deps.sh --test installs it")
     with Browser(tmp_path_factory.mktemp("profile")) as browser:
         yield browser
-
-
-@contextmanager
-def blank_page(browser):
-    browser.resize(1400)
-    browser.open("about:blank")
-    # Only now, because the page before may have complained about a server that has ended since.
-    browser.complaints.clear()
-    yield browser
-    assert browser.complaints == []
 
 
 @pytest.fixture
@@ -75,11 +65,6 @@ def console(server, operators_browser):
         page.wait_text("Live", "#connection")
         page.wait_text(server.name, "#where")
         yield page
-
-
-def show(page, view):
-    page.click("header nav a[href='#%s']" % view)
-    page.wait("!document.getElementById('%s').hidden" % view)
 
 
 def carry_out(page, form, result):
@@ -455,13 +440,6 @@ def test_users_see_what_they_may(tmp_path, binary, page):
         page.complaints.clear()
     finally:
         server.stop()
-
-
-def sign_in(page, name, secret=None):
-    page.wait("!document.getElementById('login').hidden")
-    page.type("#login [name=user]", name)
-    page.type("#login [name=password]", secret or password(name))
-    page.press("Enter")
 
 
 # -- Small screens

@@ -13,10 +13,10 @@ import pytest
 
 from accounts import READ, add_user, password
 from browser import CHROMIUM, Browser
+from console_pages import blank_page, show, sign_in
 from gateway import b64
 from harness import eventually, moonctl_binary
 from shop import ctl, kubernetes_object, shop, write_plugin
-from test_console import blank_page, show, sign_in
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")]
 SAVE = ".editor button.primary"

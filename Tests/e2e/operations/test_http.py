@@ -11,7 +11,7 @@ import socket
 
 import pytest
 
-from harness import IS_ETCD, eventually, prefix_end, put_op
+from harness import IS_ETCD, NOT_APPLICABLE, eventually, prefix_end, put_op
 from monitoring import exposition
 
 ACTIVATE, DEACTIVATE, NOSPACE, CORRUPT = 1, 2, 1, 2
@@ -222,7 +222,7 @@ def test_metrics_that_dashboards_query(exercised, name, kind):
 @pytest.mark.parametrize("name, kind", sorted(REGISTERED.items()))
 def test_metrics_that_etcd_registers(exercised, name, kind):
     if name == "etcd_disk_wal_write_bytes_total" and IS_ETCD:
-        pytest.skip("came with 3.5.2")
+        pytest.skip(NOT_APPLICABLE + "came with 3.5.2")
     assert exercised[0].get(name) == kind
 
 

@@ -19,7 +19,7 @@ from certificates import Authority
 from cluster import Cluster
 from harness import ROOT, eventually, free_port
 from monitoring import RECORDING, RULES, WINDOW, Prometheus, program
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150),
               pytest.mark.skipif(program() is None, reason="no Prometheus: scripts/install-deps.sh --test brings one")]

@@ -12,7 +12,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, accepts, http_status
 from harness import eventually, failure
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

@@ -14,7 +14,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import ROOT, SERVER_BINARY, eventually, failure, put_op, run
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

@@ -12,20 +12,17 @@ import grpc
 import pytest
 
 from accounts import add_user, password, switch_on
-from cluster import Cluster
-from clusters import FLAGS, endpoints, http_status
-from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, prefix_end, run
+from clusters import http_status
+from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, run
+from plugin_files import Plugins, reload
+from plugin_sets import LIMIT, shared
 from receivers import Webhook
-from test_plugins import Plugins
-from test_snapshot import restored
+from restores import restored
 from wire import METHODS
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 
 STAMP = 'return { admit_mutate = function(req) for _, op in req:ops() do op:set_value(op.value .. "#%s") end end }'
-LIMIT = """return { admit_validate = function(req)
-  for _, op in req:ops() do if #(op.key or "") > %d then return false, "too long" end end
-end }"""
 HIDE = 'return { authz = function(req) if req.key == "secret" then return false, "not yours" end end }'
 #: What a client hears of an authz hook.
 HIDDEN = "etcdserver: permission denied"
@@ -46,47 +43,6 @@ def readiness(member):
         return http_status(member.url + "/readyz")
     except OSError:
         return None
-
-
-class Shared:
-    """A cluster, and a directory from which plugins are pushed to it."""
-
-    def __init__(self, cluster, directory):
-        self.cluster = cluster
-        self.plugins = Plugins(directory)
-
-    def ctl(self, *arguments, via=None, check=True, timeout=60):
-        where = "--endpoints=" + via.address if via else endpoints(self.cluster)
-        return run([moonctl_binary(), where, "plugin", *arguments], check=check, timeout=timeout)
-
-    def push(self, name, hook, lua, *flags, manifest=""):
-        directory = self.plugins.write(name, [hook], lua, manifest)
-        return self.ctl("push", str(directory), *flags)
-
-    def bindings(self, text):
-        """Writes a file with these bindings; returns the flag that names it."""
-        file = self.plugins.folder.parent / "bindings.toml"
-        file.write_text(text)
-        return "--bindings=%s" % file
-
-    def refusal(self, *arguments):
-        """What a command prints that must fail."""
-        done = self.ctl(*arguments, check=False)
-        assert done.returncode == 1, done.stdout
-        return done.stderr
-
-    def put_in_force(self, name, hook, lua):
-        self.push(name, hook, lua)
-        return self.ctl("activate")
-
-    def list(self, via=None):
-        return json.loads(self.ctl("list", "-w", "json", via=via).stdout)
-
-
-@pytest.fixture
-def shared(tmp_path):
-    with Cluster(tmp_path, 3, FLAGS, token="sets") as made:
-        yield Shared(made.start(), tmp_path / "pushed")
 
 
 class Writers:
@@ -551,3 +507,31 @@ def test_only_root_manages_plugins_while_users_are_on(shared):
             assert (done.returncode == 0) == hasRight, done.stderr
             assert hasRight or "permission denied" in done.stderr
     assert "user name is empty" in shared.ctl("list", check=False).stderr
+
+
+def test_a_plugin_moves_from_the_files_into_the_set_without_a_gap(shared):
+    members = shared.cluster.list()
+    files = {}
+    for member in members:
+        files[member.name] = own = Plugins(member.directory)
+        own.write("limit", ["admit_validate"], LIMIT % 10)
+        assert member.terminate() == 0
+        member.flags = ["--config", str(own.bind('[[plugin]]\nname = "limit"\n'))]
+        member.spawn()
+        member.wait_ready()
+
+    def assert_enforced():
+        for member in members:
+            assert refusal(member.client.put, b"x" * 11) == "plugin limit: too long"
+
+    shared.push("limit", "admit_validate", LIMIT % 99)
+    assert "with other files or settings" in shared.refusal("activate")
+    assert_enforced()
+    shared.put_in_force("limit", "admit_validate", LIMIT % 10)
+    for member in members:
+        assert_enforced()
+        files[member.name].bind("")
+        reload(member)
+    assert_enforced()
+    shared.put_in_force("limit", "admit_validate", LIMIT % 99)
+    assert members[0].client.put(b"x" * 11)

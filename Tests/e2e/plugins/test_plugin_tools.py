@@ -11,8 +11,8 @@ import pytest
 
 from accounts import add_user, password, switch_on
 from harness import SERVER_BINARY, Server, eventually, failure, moonctl_binary, run
-from test_plugin_sets import LIMIT, shared  # noqa: F401 (a fixture)
-from test_plugins import Plugins, reload
+from plugin_sets import LIMIT, shared  # noqa: F401 (a fixture)
+from plugin_files import Plugins, reload
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 

@@ -12,7 +12,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import M, failure, prefix_end, put_op, txn_op
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

@@ -14,7 +14,7 @@ import pytest
 from gateway import ask, b64
 from harness import (ETCDCTL_35, ROOT, SERVER_BINARY, Server, delete_op, eventually, moonctl_binary, put_op,
                      run)
-from test_plugins import Plugins
+from plugin_files import Plugins
 
 pytestmark = pytest.mark.moonraft
 

@@ -15,7 +15,7 @@ import accounts
 from accounts import BAD_TOKEN, BOTH, DENIED, add_user, bearing, sign_in, switch_on
 from cookbook import members_with
 from harness import SERVER_BINARY, Client, eventually, failure, run, without_id
-from test_auth_jwt import encode, signed
+from web_tokens import encode, signed
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

@@ -15,7 +15,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import ROOT, Client, compare, delete_op, eventually, failure, prefix_end, put_op, txn_op, without_id
-from test_plugins import AUDITOR, Plugins
+from plugin_files import AUDITOR, Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 

@@ -17,9 +17,9 @@ from cluster import Cluster
 from clusters import FLAGS, ctl, leader_and_followers
 from cookbook import install
 from harness import compare, delete_op, eventually, failure, moonctl_binary, prefix_end, put_op, range_op, txn_op
+from plugin_files import AUDITOR, Plugins
 from procedures import PATIENCE, call, concurrently, contents
 from production import Production
-from test_plugins import AUDITOR, Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
 

@@ -10,9 +10,9 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, accepts, hand_over, leader_and_followers
 from cookbook import install
+from feeds import Writer, lines
 from harness import ROOT, eventually, moonctl_binary, run
 from receivers import Webhook
-from test_feeds import Writer, lines
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 

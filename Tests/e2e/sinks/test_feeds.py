@@ -5,19 +5,17 @@ feed's files with what was acknowledged.
 """
 
 import base64
-import json
 import re
 import signal
-import threading
 import time
 import urllib.request
 
-import grpc
 import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
-from harness import ROOT, Client, Server, eventually, put_op
+from feeds import Writer, lines, verbose
+from harness import ROOT, Server, eventually, put_op
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
@@ -48,12 +46,6 @@ def install(directory, switch=True):
     return directory / "moonraft.toml"
 
 
-def lines(data):
-    """The feed's records, in the order in which they were written."""
-    files = sorted((data / "sinks").rglob("shop.jsonl.*")) + sorted((data / "sinks").rglob("shop.jsonl"))
-    return [json.loads(line) for file in files for line in file.read_text().split("\n")[:-1]]
-
-
 def changes(data):
     """Revision by key of the puts in a feed. Each revision comes for the first time after all that are lower."""
     seen, highest = {}, 0
@@ -72,33 +64,6 @@ def holds(data, keys):
     return lambda: set(keys) <= set(changes(data))
 
 
-class Writer(threading.Thread):
-    """Puts keys one after the other until it is told to stop; keeps what was acknowledged."""
-
-    def __init__(self, addresses, prefix, size=2_000):
-        super().__init__(daemon=True)
-        self.addresses, self.prefix, self.size = addresses, prefix, size
-        self.acknowledged, self.stopped = [], False
-        self.start()
-
-    def run(self):
-        clients, number = [Client(address) for address in self.addresses], 0
-        while not self.stopped:
-            key = self.prefix + b"%06d" % number
-            number += 1
-            try:
-                clients[number % len(clients)].put(key, b"x" * self.size, timeout=1)
-                self.acknowledged.append(key)
-            except grpc.RpcError:
-                time.sleep(0.02)
-        [client.close() for client in clients]
-
-    def finish(self):
-        self.stopped = True
-        self.join(10)
-        return self.acknowledged
-
-
 @pytest.fixture
 def feed(tmp_path, binary):
     member = Server(tmp_path, config=install(tmp_path)).start()
@@ -110,10 +75,6 @@ def feed(tmp_path, binary):
 def metric(server, name):
     text = urllib.request.urlopen(server.url + "/metrics", timeout=5).read().decode()
     return next(float(line.split()[1]) for line in text.splitlines() if line.startswith(name + '{plugin="feed"}'))
-
-
-def verbose(server):
-    return urllib.request.urlopen(server.url + "/readyz?verbose", timeout=5).read().decode()
 
 
 def test_large_values_arrive(feed):

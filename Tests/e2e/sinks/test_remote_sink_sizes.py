@@ -8,10 +8,10 @@ import json
 
 import pytest
 
+from feeds import verbose
 from harness import ROOT, Server, eventually
 from receivers import Webhook
-from test_feeds import verbose
-from test_remote_sinks import started
+from remote_sinks import started
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 

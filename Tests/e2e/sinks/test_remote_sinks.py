@@ -17,9 +17,10 @@ import pytest
 from certificates import Authority
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
+from feeds import Writer, verbose
 from harness import ROOT, Server, eventually, put_op
 from receivers import Syslog, Webhook
-from test_feeds import Writer, verbose
+from remote_sinks import configure, started
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 
@@ -29,20 +30,6 @@ AUDIT = {
     "init.lua": 'local M, out = {}, nil\nfunction M.init(conf) out = sink.open{ url = conf.url, batch = 50 } end\n'
                 'function M.audit(rec) return out:write(rec:json{ level = "keys" }) end\nreturn M\n',
 }
-
-
-def configure(directory, **config):
-    """Binds change-feed to /config/ with this configuration; returns the path of the file."""
-    lines = ["%s = %s" % (name, json.dumps(value)) for name, value in config.items()]
-    text = '[plugins]\nfolder = "%s"\n[[plugin]]\nname = "change-feed"\n[plugin.match]\nprefixes = ["/config/"]\n' % (
-        ROOT / "plugins")
-    path = directory / "moonraft.toml"
-    path.write_text(text + "[plugin.config]\n" + "\n".join(lines) + "\n")
-    return path
-
-
-def started(directory, **config):
-    return Server(directory, config=configure(directory, **config)).start()
 
 
 def put(member, keys):

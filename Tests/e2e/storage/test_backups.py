@@ -10,23 +10,15 @@ import shutil
 import signal
 import time
 import urllib.request
-from pathlib import Path
 
 import pytest
 
 import faultfs
+from backup_files import backups, flags, revision
 from cluster import Cluster
 from harness import SERVER_BINARY, Server, eventually, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
-
-
-def flags(directory, keep=3, interval="1s", *others):
-    return ["--backup.folder", str(directory), "--backup.interval", interval, "--backup.keep", str(keep), *others]
-
-
-def backups(directory):
-    return sorted(Path(directory).glob("moonraft-*.db"))
 
 
 def metric(server, name):
@@ -167,10 +159,6 @@ def test_what_was_saved_can_be_restored(start, tmp_path):
         assert len(other.client().prefix(b"key/").kvs) == 300
     finally:
         other.stop()
-
-
-def revision(file):
-    return json.loads(run([SERVER_BINARY, "snapshot", "status", str(file), "-w", "json"]).stdout)["revision"]
 
 
 def test_a_cluster_that_lost_its_data_keeps_its_old_backups(start, tmp_path):

@@ -13,7 +13,7 @@ import time
 import grpc
 import pytest
 
-from harness import Server, compare, eventually, put_op, run, run_to_end
+from harness import NOT_APPLICABLE, Server, compare, eventually, put_op, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -67,7 +67,7 @@ def test_a_volume_that_others_can_write_to_gets_a_warning_and_closed_directories
     assert {path.stat().st_mode & 0o077 for path in member.data.iterdir()} == {0}
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")
+@pytest.mark.skipif(os.geteuid() != 0, reason=NOT_APPLICABLE + "only root can give a directory away")
 @pytest.mark.parametrize("name", ["member", "sinks"])
 def test_a_directory_that_another_user_has_put_into_an_open_volume_is_rejected(tmp_path, binary, name):
     member = Server(tmp_path)
@@ -321,7 +321,7 @@ def test_full_disk_stops_the_process_and_loses_nothing(tmp_path, binary):
     disk.mkdir()
     mount = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m,mode=0700", "tmpfs", str(disk)], capture_output=True)
     if mount.returncode != 0:
-        pytest.skip("cannot mount a small file system here")
+        pytest.skip(NOT_APPLICABLE + "cannot mount a small file system here")
     member = Server(tmp_path, flags=["--storage.wal-segment-size", "4MiB", "--snapshot-count", "1000000"])
     member.data = disk / "data"
     known = {}

@@ -3,7 +3,6 @@
 Method: real etcd and its tools make the directories. Only the program in the start line changes.
 """
 
-import os
 import shutil
 from pathlib import Path
 
@@ -11,11 +10,11 @@ import grpc
 import pytest
 
 import accounts
+from etcd_directories import ETCD, swap
 from harness import ETCDCTL_34, SERVER_BINARY, _etcd_distro, eventually, failure, moonctl_binary, run, run_to_end
 from swapping import members, start
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
-ETCD = os.environ.get("ETCD_BIN") or _etcd_distro("etcd")
 ETCDCTL, ETCDUTL = (shutil.which(name, path=Path(ETCD).parent) or _etcd_distro(name) for name in ("etcdctl", "etcdutl"))
 ROOT = Path(__file__).parents[3]
 ETCD_34 = ROOT / ".build-etcd/usr/bin/etcd"
@@ -32,11 +31,6 @@ def hash_of(member, revision):
     with member.client() as client:
         client.get(b"any")
         return client.call("Maintenance.HashKV", revision=revision).hash
-
-
-def swap(member):
-    member.program = SERVER_BINARY
-    member.flags = ["--import-etcd-data"]
 
 
 def files(directory):

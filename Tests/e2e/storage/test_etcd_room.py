@@ -11,7 +11,7 @@ import subprocess
 import grpc
 import pytest
 
-from harness import SERVER_BINARY, _etcd_distro, moonctl_binary, run, run_to_end
+from harness import NOT_APPLICABLE, SERVER_BINARY, _etcd_distro, moonctl_binary, run, run_to_end
 from swapping import members
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
@@ -86,7 +86,7 @@ def test_an_import_names_the_disk_space_that_it_needs(tmp_path, binary):
     disk = tmp_path / "disk"
     disk.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m,mode=0700", "tmpfs", disk], capture_output=True).returncode:
-        pytest.skip("cannot mount a small file system here")
+        pytest.skip(NOT_APPLICABLE + "cannot mount a small file system here")
 
     def leave(free):
         run(["mount", "-o", "remount,size=%d" % (shutil.disk_usage(disk).used + free), disk])

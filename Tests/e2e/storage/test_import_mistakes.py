@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
+from etcd_directories import ETCD, swap
 from harness import failure
 from mistakes import QUICK_ELECTIONS, Operator, alarms, commands, corrupt, read, says, until, write
 from swapping import members, start
-from test_etcd_directories import ETCD, swap
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 RIGHT, WRONG = b"the-acknowledged-value", b"the-acknowledged-valud"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bitrot import metric
-from harness import moonctl_binary, run
+from harness import NOT_APPLICABLE, moonctl_binary, run
 from mistakes import Operator, Site, alarms, commands, corrupt, damage, holds, read, says, until, write
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -128,7 +128,7 @@ def can_mount():
         return False
 
 
-@pytest.mark.skipif(not can_mount(), reason="a small file system needs root and unshare")
+@pytest.mark.skipif(not can_mount(), reason=NOT_APPLICABLE + "a small file system needs root and unshare")
 def test_room_for_two_databases_is_enough_for_a_second_repair(tmp_path):
     site = Site(tmp_path)
     for member in site:

@@ -16,25 +16,22 @@ import grpc
 import pytest
 
 import accounts
+import etcd_snapshots
 import clusters
 import gateway
 import swapping
-import test_etcd_snapshots
 from certificates import HOSTS, Authority, SecureClient
 from cluster import Cluster
-from harness import ROOT, Client, Server, _etcd_distro, eventually, moonctl_binary, put_op, range_op, refused, run
+from etcd_snapshots import check_people, etcd, everything, fill, flags_for, hashes, moonraft, offline, people, save
+from harness import NOT_APPLICABLE, ROOT, Client, Server, _etcd_distro, eventually, moonctl_binary, put_op, range_op, refused
+from migration import migrate
 from terminals import Terminal
-from test_etcd_snapshots import check_people, etcd, everything, fill, flags_for, hashes, moonraft, offline, people, save
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 ETCD_34 = os.environ.get("ETCD_34") or str(ROOT / ".build-etcd/usr/bin/etcd")
 ROOT_USER = ["--from-user", "root:" + accounts.password("root")]
 #: The member that the alarm of a cut-over names.
 MOONRAFT = 0x6D6F6F6E72616674
-
-
-def migrate(target, source, *flags, check=True):
-    return run([moonctl_binary(), "--endpoints", target, "migrate", "--from", source, *flags], check=check, timeout=120)
 
 
 def following(target, source, *flags):
@@ -213,7 +210,7 @@ def test_permissions_that_allow_nothing(tmp_path):
             for key, range_end in [(b"b", b"a"), (b"a", b"a"), (b"", b"\0")]:
                 accounts.permit(client, "app", accounts.READ, key, range_end)
         except grpc.RpcError:
-            pytest.skip("this etcd refuses such permissions")
+            pytest.skip(NOT_APPLICABLE + "this etcd refuses such permissions")
     restored = moonraft(tmp_path / "restored")
     offline("restore", save(old, tmp_path / "etcd.db"), *flags_for(restored))
     migrate(new.address, old.address, "--cut-over")
@@ -549,7 +546,7 @@ def test_a_member_struck_in_the_cut_over(tmp_path, number):
 @pytest.mark.long
 def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):
     """This version reports only among its metrics that users have changed, and no alarm stops such changes."""
-    monkeypatch.setattr(test_etcd_snapshots, "ETCD", ETCD_34)
+    monkeypatch.setattr(etcd_snapshots, "ETCD", ETCD_34)
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=accounts.FLAGS).start()
     with old.client() as client:
         fill(client)
@@ -581,7 +578,7 @@ def secure_etcd(tmp_path, authority):
         peer = "https://127.0.0.1:%d" % member.peer_port
         member.url = "https://" + member.address
         member.command = lambda member=member, peer=peer: [
-            test_etcd_snapshots.ETCD, "--name", member.name, "--data-dir", str(member.data), "--log-level", "error",
+            etcd_snapshots.ETCD, "--name", member.name, "--data-dir", str(member.data), "--log-level", "error",
             "--listen-client-urls", member.url, "--advertise-client-urls", member.url,
             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", initial,
             "--cert-file", certificate, "--key-file", key,

@@ -14,7 +14,7 @@ import pytest
 from cluster import Cluster
 from clusters import ctl, leader_and_followers
 from harness import eventually, moonctl_binary, refused
-from test_runbook import QUOTA, commands, paste, start_and_fill
+from runbook import QUOTA, commands, paste, start_and_fill
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]

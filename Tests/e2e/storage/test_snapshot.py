@@ -14,8 +14,8 @@ import time
 
 import pytest
 
-from harness import (ETCDCTL_34, ETCDCTL_35, IS_ETCD, SERVER_BINARY, M, Server, eventually, free_port, moonctl_binary,
-                     refused, run, run_to_end)
+from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, M, Server, eventually, free_port, moonctl_binary, refused, run, run_to_end
+from restores import offline, restored
 
 PIECE = 32 * 1024
 
@@ -29,10 +29,6 @@ SAVERS = {
 def save(who, address, path, check=True):
     binary, env = SAVERS[who]
     return run([binary, "--endpoints", address, "snapshot", "save", path], env=env, check=check)
-
-
-def offline(*arguments, check=True):
-    return run([SERVER_BINARY, "snapshot", *arguments], check=check)
 
 
 def status(path):
@@ -208,16 +204,6 @@ def test_damage_is_named(client, tmp_path):
 
 
 # -- Restore
-
-
-def restored(tmp_path, snapshot, *flags, name="r1"):
-    """A server, not started, over a data directory restored for it."""
-    member = Server(tmp_path / name, name=name)
-    member.directory.mkdir()
-    peer = "http://127.0.0.1:%d" % member.peer_port
-    offline("restore", snapshot, "--data-dir", member.data, "--name", name, "--initial-cluster", "%s=%s" % (name, peer),
-            "--initial-cluster-token", "e2e", "--initial-advertise-peer-urls", peer, *flags)
-    return member
 
 
 @pytest.mark.moonraft

@@ -16,6 +16,7 @@ import grpc
 import pytest
 
 from certificates import Authority, SecureServer
+from curl import curl
 from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Server, eventually, free_port, run, run_to_end
 
 moonraft = pytest.mark.moonraft
@@ -46,12 +47,6 @@ def start(tmp_path, authority, binary):
 
 def alice(authority):
     return authority.path("alice.crt"), authority.path("alice.key")
-
-
-def curl(*arguments):
-    """(exit status, output, errors)."""
-    done = subprocess.run(["curl", "-sS", "--max-time", "10", *arguments], capture_output=True, text=True)
-    return done.returncode, done.stdout, done.stderr
 
 
 def refusals(server, reason):

@@ -249,3 +249,12 @@ test("records go to a webhook and to syslog, with or without a file", function(t
   t.contains(t.load_error{ config = { url = "ftp://127.0.0.1" } }, "url")
   t.contains(t.load_error{ config = { rules = { { level = "none", rpcs = { "get" } } } } }, 'unknown call "get"')
 end)
+
+test("ca is for the receivers that use TLS, and a mistake if there is none", function(t)
+  local function problem(url, syslog)
+    return t.load_error{ config = { url = url, syslog = syslog, ca = "tests/fixtures/ca.crt" } }
+  end
+  t.falsy(problem("https://127.0.0.1/", "udp://127.0.0.1"))
+  t.falsy(problem("http://127.0.0.1/", "tls://127.0.0.1"))
+  t.contains(problem("http://127.0.0.1/", "udp://127.0.0.1"), "need a receiver with TLS")
+end)

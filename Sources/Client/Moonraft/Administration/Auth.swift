@@ -53,7 +53,9 @@ extension MoonraftClient {
         /// - Parameter password: nil for a user who logs in only with a certificate.
         public func addUser(_ name: String, password: String?) async throws {
             let request = Etcdserverpb_AuthUserAddRequest.with {
-                ($0.name, $0.password, $0.options.noPassword) = (name, password ?? "", password == nil)
+                $0.name = name
+                $0.password = password ?? ""
+                $0.options.noPassword = password == nil
             }
             try await client.perform(.userAdd, request)
         }
@@ -65,7 +67,10 @@ extension MoonraftClient {
 
         /// Sets a new password, and ends the user's tokens.
         public func changePassword(ofUser name: String, to password: String) async throws {
-            let request = Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = (name, password) }
+            let request = Etcdserverpb_AuthUserChangePasswordRequest.with {
+                $0.name = name
+                $0.password = password
+            }
             try await client.perform(.userChangePassword, request)
         }
 
@@ -78,13 +83,19 @@ extension MoonraftClient {
 
         /// Gives a user a role that exists.
         public func grant(role: String, toUser name: String) async throws {
-            let request = Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (name, role) }
+            let request = Etcdserverpb_AuthUserGrantRoleRequest.with {
+                $0.user = name
+                $0.role = role
+            }
             try await client.perform(.userGrantRole, request)
         }
 
         /// Takes a role from a user.
         public func revoke(role: String, fromUser name: String) async throws {
-            let request = Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (name, role) }
+            let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
+                $0.name = name
+                $0.role = role
+            }
             try await client.perform(.userRevokeRole, request)
         }
 

@@ -44,7 +44,10 @@ extension MoonraftClient {
         public func status(of id: LeaseID, includesKeys: Bool = false) async throws -> LeaseStatus? {
             let response: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
                 .leaseTimeToLive,
-                Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (id.rawValue, includesKeys) })
+                Etcdserverpb_LeaseTimeToLiveRequest.with {
+                    $0.id = id.rawValue
+                    $0.keys = includesKeys
+                })
             guard response.ttl >= 0 else { return nil }
             return LeaseStatus(
                 grantedTTL: Duration(ttl: response.grantedTtl), remainingTTL: Duration(ttl: response.ttl),
@@ -62,7 +65,7 @@ extension MoonraftClient {
 
 extension Etcdserverpb_LeaseGrantRequest {
     init(ttl: Duration) throws {
-        guard ttl > .zero, ttl <= .longestWait else {
+        guard ttl > .zero, ttl <= .maxWait else {
             throw MoonraftError(.invalidArgument, "the TTL of a lease must be positive and at most ten years")
         }
         self.init()
@@ -72,5 +75,5 @@ extension Etcdserverpb_LeaseGrantRequest {
 
 extension Duration {
     /// Takes seconds from a server.
-    package init(ttl seconds: Int64) { self = min(.seconds(max(seconds, 0)), .longestWait) }
+    package init(ttl seconds: Int64) { self = min(.seconds(max(seconds, 0)), .maxWait) }
 }

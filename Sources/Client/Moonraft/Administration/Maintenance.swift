@@ -75,7 +75,8 @@ extension MoonraftClient {
             try await client.perform(
                 .compact,
                 Etcdserverpb_CompactionRequest.with {
-                    ($0.revision, $0.physical) = (revision.rawValue, waitsForRemoval)
+                    $0.revision = revision.rawValue
+                    $0.physical = waitsForRemoval
                 })
         }
 
@@ -105,7 +106,8 @@ extension MoonraftClient {
         /// Ends an alarm. It comes back if its cause remains.
         public func disarm(_ alarm: Alarm) async throws {
             let request = Etcdserverpb_AlarmRequest.with {
-                ($0.action, $0.memberID) = (.deactivate, alarm.member.rawValue)
+                $0.action = .deactivate
+                $0.memberID = alarm.member.rawValue
                 $0.alarm = alarm.kind == .noSpace ? .nospace : .corrupt
             }
             try await client.perform(.alarm, request)

@@ -15,9 +15,10 @@ public struct Member: Sendable, Hashable {
 
     init(_ message: Etcdserverpb_Member) {
         id = MemberID(rawValue: message.id)
-        (name, peerURLs, clientURLs, isLearner) = (
-            message.name, message.peerUrls, message.clientUrls, message.isLearner
-        )
+        name = message.name
+        peerURLs = message.peerUrls
+        clientURLs = message.clientUrls
+        isLearner = message.isLearner
     }
 }
 
@@ -41,7 +42,11 @@ extension MoonraftClient {
         /// - Parameter asLearner: a voter counts for the majority at once, so a wrong URL can stop a small cluster.
         public func add(peerURLs: [String], asLearner: Bool = true) async throws -> Member {
             let response: Etcdserverpb_MemberAddResponse = try await client.call(
-                .memberAdd, Etcdserverpb_MemberAddRequest.with { ($0.peerUrls, $0.isLearner) = (peerURLs, asLearner) })
+                .memberAdd,
+                Etcdserverpb_MemberAddRequest.with {
+                    $0.peerUrls = peerURLs
+                    $0.isLearner = asLearner
+                })
             return Member(response.member)
         }
 
@@ -53,7 +58,11 @@ extension MoonraftClient {
         /// Changes the URLs at which other members reach a member. etcd 3.5 then lists a learner as a voter.
         public func update(_ id: MemberID, peerURLs: [String]) async throws {
             try await client.perform(
-                .memberUpdate, Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (id.rawValue, peerURLs) })
+                .memberUpdate,
+                Etcdserverpb_MemberUpdateRequest.with {
+                    $0.id = id.rawValue
+                    $0.peerUrls = peerURLs
+                })
         }
 
         /// Removes a member, which then stops. Its id can never be used again.

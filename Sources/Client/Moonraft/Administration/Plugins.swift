@@ -66,7 +66,11 @@ extension MoonraftClient {
     public func callProcedure(_ name: String, arguments: some Encodable = [String: String]()) async throws -> Value {
         let text = try Value.json(arguments).description
         let response: Moonraftpb_CallResponse = try await call(
-            .call, Moonraftpb_CallRequest.with { ($0.name, $0.arguments) = (name, text) })
+            .call,
+            Moonraftpb_CallRequest.with {
+                $0.name = name
+                $0.arguments = text
+            })
         return Value(response.result)
     }
 
@@ -105,11 +109,16 @@ extension MoonraftClient {
                 }
             }
             let request = Moonraftpb_PluginPutSetRequest.with {
-                ($0.anyBase, $0.set.message) = (true, message)
+                $0.anyBase = true
+                $0.set.message = message
                 $0.set.bindings =
                     bindings ?? packages.map { "[[plugin]]\nname = \"\($0.name)\"\n" }.joined(separator: "\n")
                 $0.set.packages = packages.map { package in
-                    .with { ($0.name, $0.version, $0.digest) = (package.name, package.version, package.digest) }
+                    .with {
+                        $0.name = package.name
+                        $0.version = package.version
+                        $0.digest = package.digest
+                    }
                 }
             }
             let response: Moonraftpb_PluginPutSetResponse = try await client.call(.pluginPutSet, request)
@@ -194,12 +203,18 @@ extension MoonraftClient {
                     chunks.append(Moonraftpb_PluginFiles())
                     size = 0
                 }
-                chunks[chunks.count - 1].files.append(.with { ($0.path, $0.data) = (file.path, file.data) })
+                chunks[chunks.count - 1].files.append(
+                    .with {
+                        $0.path = file.path
+                        $0.data = file.data
+                    })
                 size += file.data.count
             }
             return try chunks.enumerated().map { index, chunk in
                 try .with {
-                    ($0.digest, $0.index, $0.count) = (archive.digest, UInt32(index), UInt32(chunks.count))
+                    $0.digest = archive.digest
+                    $0.index = UInt32(index)
+                    $0.count = UInt32(chunks.count)
                     $0.data = Data(try chunk.serializedBytes() as [UInt8])
                 }
             }
@@ -210,10 +225,12 @@ extension MoonraftClient {
             of digest: String, get: (Moonraftpb_PluginGetPieceRequest) async throws -> Moonraftpb_PluginGetPieceResponse
         ) async throws -> [PluginArchive.File] {
             var files: [PluginArchive.File] = []
-            var (request, count) = (Moonraftpb_PluginGetPieceRequest.with { $0.digest = digest }, UInt32(1))
+            var request = Moonraftpb_PluginGetPieceRequest.with { $0.digest = digest }
+            var count = UInt32(1)
             while request.index < count {
                 let piece = try await get(request)
-                (request.index, count) = (request.index + 1, piece.count)
+                request.index = request.index + 1
+                count = piece.count
                 files += try Moonraftpb_PluginFiles(serializedBytes: [UInt8](piece.data)).files.map {
                     .init(path: $0.path, data: $0.data)
                 }

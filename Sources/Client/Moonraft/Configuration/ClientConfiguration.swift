@@ -43,7 +43,7 @@ public struct ClientConfiguration: Sendable {
     func validate() throws(MoonraftError) {
         if endpoints.isEmpty { throw MoonraftError(.invalidArgument, "a client needs at least one endpoint") }
         let times = [requestTimeout, connectTimeout, keepaliveTime, keepaliveTimeout]
-        guard times.allSatisfy({ $0 > .zero && $0 <= .longestWait }) else {
+        guard times.allSatisfy({ $0 > .zero && $0 <= .maxWait }) else {
             throw MoonraftError(.invalidArgument, "the times of a client must be positive and at most ten years")
         }
         if tls != nil, let plain = endpoints.first(where: { !$0.usesTLS(hasOptions: true) }) {

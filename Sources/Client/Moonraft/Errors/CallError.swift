@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// The failure of a call in gRPC's terms. The public API turns it into one of its own errors.
 package struct CallError: Error, Sendable, CustomStringConvertible {
     package enum Origin: Sendable {
@@ -16,6 +18,12 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     package let code: StatusCode
     package let message: String
     package var origin = Origin.sent
+    /// From Moonraft's trailer, or from etcd's message; nil for a failure of gRPC or a proxy.
+    package private(set) var reason: ErrorReason?
+    /// Whether the server has said that the request changed nothing. It also says so with reasons of later releases.
+    private var hadNoEffect = false
+    /// The binding that has rejected the request.
+    private var plugin: String?
     package var requestID: String?
     /// For a missed deadline: the failure of the attempt before, with its endpoint.
     package var cause: String?
@@ -24,6 +32,18 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         self.code = code
         self.message = message
         self.origin = origin
+        reason = ErrorReason(etcdMessage: message)
+    }
+
+    /// The failure that a server has sent.
+    ///
+    /// - Parameter trailer: returns the first value of a name in the trailing metadata.
+    init(_ code: StatusCode, _ message: String, trailer: (String) -> String?) {
+        self.init(code, message)
+        if let name = trailer(Trailer.reason) { reason = ErrorReason(rawValue: name) }
+        hadNoEffect = trailer(Trailer.hadNoEffect) == "true"
+        plugin = trailer(Trailer.plugin)
+        requestID = trailer(Trailer.requestID)
     }
 
     /// These two have the messages of etcd's Go client.
@@ -36,7 +56,11 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     /// The reason why a wait has ended early.
     static var interruptedWait: CallError { Task.isCancelled ? cancelled(.unsent) : deadlineExceeded(.unsent) }
 
-    static let noFreeStream = CallError(.unavailable, "too many calls and watches are open", origin: .unsent)
+    static var noFreeStream: CallError {
+        var error = CallError(.unavailable, "too many calls and watches are open", origin: .unsent)
+        error.reason = .overloaded
+        return error
+    }
 
     static let closed = CallError(.cancelled, "the client is closed", origin: .closed)
 
@@ -49,8 +73,7 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
 
     // MARK: Kinds
 
-    /// What a failure says about the request and about the member. etcd's messages decide, as in its Go client
-    /// (api/v3rpc/rpctypes/error.go), because its versions use different codes for the same error.
+    /// What a failure says about the request and about the member.
     package enum Kind: Sendable {
         /// The request was not sent.
         case unsent
@@ -68,33 +91,24 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         case rejected
     }
 
-    package static let awaitsMigration = "waits for a migration"
-
     package var kind: Kind {
         guard origin == .sent else { return .unsent }
-        // The text of a plugin can contain anything.
-        if message.hasPrefix("plugin ") { return .rejected }
-        func has(_ phrases: String...) -> Bool { phrases.contains { message.contains($0) } }
-        if has("invalid auth token", "revision of auth store is old", "revision in header is old", "user name is empty")
-        {
-            return .tokenRejected
+        switch reason {
+        case .invalidToken: return .tokenRejected
+        case .noLeader: return .noLeader
+        case .memberNotServing, .awaitingMigration: return .wrongMember
+        case .overloaded, .pluginsChanged: return .overloaded
+        case .interrupted: return .interrupted
+        case .some: return .rejected
+        case nil: break
         }
-        if has("etcdserver: no leader", "raft proposal dropped", "waits for a majority") { return .noLeader }
-        if has("not supported for learner", "is repairing its database", Self.awaitsMigration)
-            || has("has not loaded the plugins", "another cluster counts this member", "received RST_STREAM frame (0x7")
-        {
-            return .wrongMember
-        }
-        if has("etcdserver: too many requests") { return .overloaded }
-        if has("etcdserver: request timed out", "etcdserver: leader changed", "etcdserver: server stopped") {
-            return .interrupted
-        }
+        if hadNoEffect { return code == .unavailable ? .wrongMember : .rejected }
+        if StreamFailure(message) == .refused { return .wrongMember }
         switch code {
         case .deadlineExceeded, .cancelled: return .interrupted
-        case .unavailable, .internal: return isServerMessage ? .rejected : .interrupted
-        case .unknown:
-            return has("context deadline exceeded", "context canceled", "raft: stopped", "request cancelled")
-                || isMalformed ? .interrupted : .rejected
+        // gRPC or a proxy cannot know what the server has done.
+        case .unavailable, .internal: return isEtcdMessage(message) ? .rejected : .interrupted
+        case .unknown: return StreamFailure(message) == .malformed ? .interrupted : .rejected
         default: return .rejected
         }
     }
@@ -105,28 +119,22 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         case .unsent: origin == .connect || origin == .tls || code == .deadlineExceeded || code == .unavailable
         case .noLeader, .wrongMember, .overloaded, .interrupted: true
         case .tokenRejected: false
-        case .rejected: code == .unavailable && !message.hasPrefix("plugin ")
+        case .rejected: code == .unavailable && reason != .policy
         }
     }
-
-    /// grpc-swift's texts for a response without a valid status, such as the error page of a proxy.
-    private var isMalformed: Bool { message.hasPrefix("Unexpected non-200") || message.contains("grpc-status") }
-
-    /// Otherwise it comes from gRPC or a proxy, which cannot know what the server has done.
-    private var isServerMessage: Bool { message.hasPrefix("etcdserver: ") || message.hasPrefix("moonraft: ") }
 
     // MARK: Public errors
 
     /// - Parameter isWrite: whether the request can change something.
     package func publicError(isWrite: Bool) -> any Error {
         if Task.isCancelled, code == .cancelled { return CancellationError() }
-        if origin == .sent, let rejection = PolicyRejection(message, status: code, requestID: requestID) {
-            return rejection
-        }
-        let text = code == .deadlineExceeded && !isServerMessage ? "the request has timed out" : message
+        if let plugin { return PolicyRejection(message, plugin: plugin, status: code, requestID: requestID) }
+        let isFromServer = isEtcdMessage(message)
+        let text = code == .deadlineExceeded && !isFromServer ? "the request has timed out" : message
         var error = MoonraftError(publicCode(isWrite: isWrite), cause.map { "\(text) (\($0))" } ?? text)
-        error.status = origin == .sent && (kind != .interrupted || isServerMessage) ? code : nil
-        (error.requestID, error.callError) = (requestID, self)
+        error.status = origin == .sent && (kind != .interrupted || isFromServer) ? code : nil
+        error.requestID = requestID
+        error.callError = self
         return error
     }
 
@@ -135,23 +143,40 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         if origin == .tls { return .tls }
         if kind == .interrupted, isWrite { return .outcomeUnknown }
         if isTransient { return .unavailable }
-        if kind == .tokenRejected { return .unauthenticated }
-        let known: [(suffix: String, code: MoonraftError.Code)] = [
-            ("has been compacted", .compacted), ("is a future revision", .futureRevision),
-            ("database space exceeded", .noSpace), ("invalid user ID or password", .unauthenticated),
-            ("permission denied", .permissionDenied), (" not found", .notFound), ("already exists", .alreadyExists),
-            ("already exist", .alreadyExists),
-        ]
-        if let found = known.first(where: { message.hasSuffix($0.suffix) }) { return found.code }
-        // gRPC itself rejects a message that is much too large.
-        if code == .resourceExhausted, message.contains("larger than max") { return .invalidArgument }
-        return switch code {
-        case .invalidArgument: .invalidArgument
-        case .unauthenticated: .unauthenticated
-        case .permissionDenied: .permissionDenied
-        case .notFound: .notFound
-        case .unimplemented: .unsupported
+        return switch (reason, code) {
+        case (.compacted, _): .compacted
+        case (.futureRevision, _): .futureRevision
+        case (.noSpace, _): .noSpace
+        case (.alreadyExists, _): .alreadyExists
+        case (.invalidToken, _), (.authenticationFailed, _), (nil, .unauthenticated): .unauthenticated
+        case (.permissionDenied, _), (nil, .permissionDenied): .permissionDenied
+        case (.notFound, _), (nil, .notFound): .notFound
+        case (.messageTooLarge, _), (nil, .invalidArgument): .invalidArgument
+        case (_, .unimplemented): .unsupported
         default: .rejected
+        }
+    }
+}
+
+/// How a stream has ended without a status from the server. grpc-swift says this only in the text of a status that it
+/// makes up.
+enum StreamFailure {
+    /// The server has reset the stream before it began to work on it.
+    case refused
+    case reset
+    case closed
+    /// The response has no valid status, such as the error page of a proxy.
+    case malformed
+
+    init?(_ message: String) {
+        if message.contains("RST_STREAM") {
+            self = message.contains("received RST_STREAM frame (0x7") ? .refused : .reset
+        } else if message.hasPrefix("Stream unexpectedly closed") {
+            self = .closed
+        } else if message.hasPrefix("Unexpected non-200") || message.contains("grpc-status") {
+            self = .malformed
+        } else {
+            return nil
         }
     }
 }

@@ -17,13 +17,12 @@ public struct PolicyRejection: Error, Sendable, Hashable, CustomStringConvertibl
     /// The status that the plugin chose.
     public let status: StatusCode
 
-    /// Reads `plugin ID: TEXT`, which ends with ` [id REQUEST]` if the request has an id. Nil for any other message.
-    init?(_ text: String, status: StatusCode, requestID: String?) {
-        let prefix = "plugin "
-        guard text.hasPrefix(prefix), let colon = text.firstRange(of: ": ") else { return nil }
+    /// - Parameter text: the message of the status, which repeats the plugin and the request id for other clients.
+    init(_ text: String, plugin: String, status: StatusCode, requestID: String?) {
+        let own = text.trimmingPrefix("plugin \(plugin): ")
         let suffix = requestID.map { " [id \($0)]" } ?? ""
-        plugin = String(text[..<colon.lowerBound].dropFirst(prefix.count))
-        message = String(text[colon.upperBound...].dropLast(text.hasSuffix(suffix) ? suffix.count : 0))
+        self.plugin = plugin
+        message = String(own.dropLast(own.hasSuffix(suffix) ? suffix.count : 0))
         self.requestID = requestID
         self.status = status
     }

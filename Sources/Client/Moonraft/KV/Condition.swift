@@ -15,7 +15,8 @@ public struct Condition: Sendable {
     ) {
         message = .with {
             ($0.key, $0.rangeEnd) = range.encoded
-            ($0.target, $0.targetUnion) = (target, operand)
+            $0.target = target
+            $0.targetUnion = operand
             $0.result =
                 switch comparison {
                 case .equal: .equal

@@ -27,9 +27,8 @@ public struct KeyValueList: AsyncSequence, Sendable {
                 let revision = list.revision ?? Revision(response.header.revision)
                 rest = nil
                 if response.more, let last = response.kvs.last {
-                    (list.range, list.revision) = (
-                        .from(Key(bytes: last.key).successor, upTo: list.range.end), revision
-                    )
+                    list.range = .from(Key(bytes: last.key).successor, upTo: list.range.end)
+                    list.revision = revision
                     rest = list
                 }
                 return Page(revision: revision, keyValues: response.kvs.map(KeyValue.init))
@@ -67,7 +66,8 @@ public struct KeyValueList: AsyncSequence, Sendable {
 
     /// Reads all pages, and joins them.
     public func collect() async throws -> Page {
-        var (revision, all) = (Revision(0), [KeyValue]())
+        var revision = Revision(0)
+        var all = [KeyValue]()
         for try await page in pages {
             revision = page.revision
             all += page.keyValues

@@ -16,7 +16,11 @@ public struct Put: Sendable {
 
     /// - Parameter lease: deletes the key when it ends. With nil, the key loses the lease that it had.
     public init(_ key: Key, _ value: Value, lease: LeaseID? = nil) {
-        request = .with { ($0.key, $0.value, $0.lease) = (key.bytes, value.bytes, lease?.rawValue ?? 0) }
+        request = .with {
+            $0.key = key.bytes
+            $0.value = value.bytes
+            $0.lease = lease?.rawValue ?? 0
+        }
     }
 
     /// Sets a key to the JSON text of `value`.

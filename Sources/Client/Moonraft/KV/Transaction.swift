@@ -31,7 +31,9 @@ public struct Transaction: Sendable {
 
     /// A transaction that does nothing if a condition fails.
     public init(if conditions: [Condition] = [], @TransactionBuilder then success: () throws -> [Operation]) rethrows {
-        (self.conditions, self.success, failure) = (conditions, try success(), [])
+        self.conditions = conditions
+        self.success = try success()
+        failure = []
     }
 
     package func request() throws -> Etcdserverpb_TxnRequest {
@@ -47,7 +49,8 @@ public struct Transaction: Sendable {
         }
         return try .with {
             $0.compare = conditions.map(\.message)
-            ($0.success, $0.failure) = (try success.map(encode), try failure.map(encode))
+            $0.success = try success.map(encode)
+            $0.failure = try failure.map(encode)
         }
     }
 }

@@ -17,8 +17,12 @@ public struct KeyValue: Sendable, Hashable {
 
     package var message: Mvccpb_KeyValue {
         .with {
-            ($0.key, $0.value, $0.version, $0.lease) = (key.bytes, value.bytes, version, lease?.rawValue ?? 0)
-            ($0.createRevision, $0.modRevision) = (createRevision.rawValue, modRevision.rawValue)
+            $0.key = key.bytes
+            $0.value = value.bytes
+            $0.version = version
+            $0.lease = lease?.rawValue ?? 0
+            $0.createRevision = createRevision.rawValue
+            $0.modRevision = modRevision.rawValue
         }
     }
 

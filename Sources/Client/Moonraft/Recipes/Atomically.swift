@@ -70,11 +70,11 @@ extension MoonraftClient {
     /// - Throws: `conflict` after the last attempt. `outcomeUnknown` if the result of a commit was lost: another attempt
     ///   could apply the change twice.
     public func atomically<Output>(
-        maximumAttempts: Int = 100, isolation: isolated (any Actor)? = #isolation,
+        maxAttempts: Int = 100, isolation: isolated (any Actor)? = #isolation,
         _ body: (AtomicTransaction) async throws -> Output
     ) async throws -> Output {
         var backoff = Backoff(first: .milliseconds(2), longest: .milliseconds(250))
-        for attempt in 0..<max(1, maximumAttempts) {
+        for attempt in 0..<max(1, maxAttempts) {
             if attempt > 0 { try await backoff.sleep() }
             let transaction = AtomicTransaction(self)
             do {
@@ -82,10 +82,10 @@ extension MoonraftClient {
                 if try await transaction.commit() { return output }
             } catch MoonraftError.Code.compacted {}
         }
-        throw MoonraftError(.conflict, "other writers interfered with each of \(max(1, maximumAttempts)) attempts")
+        throw MoonraftError(.conflict, "other writers interfered with each of \(max(1, maxAttempts)) attempts")
     }
 
-    /// Changes one key whose value is JSON, as ``atomically(maximumAttempts:isolation:_:)`` does, and returns the new
+    /// Changes one key whose value is JSON, as ``atomically(maxAttempts:isolation:_:)`` does, and returns the new
     /// value. The key keeps its lease.
     ///
     /// - Parameter initial: what `change` gets if the key does not exist.

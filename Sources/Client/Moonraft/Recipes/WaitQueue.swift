@@ -25,7 +25,8 @@ package struct WaitQueue: Sendable {
         ttl: Duration, timeout: Duration? = nil, _ body: @escaping @Sendable (Lock) async throws -> Output
     ) async throws -> Output {
         let deadline = timeout?.fromNow
-        let (joined, entered) = (OneShot<Void>(), OneShot<Void>())
+        let joined = OneShot<Void>()
+        let entered = OneShot<Void>()
         var backoff = Backoff()
         while true {
             do {
@@ -83,12 +84,16 @@ package struct WaitQueue: Sendable {
     /// The newest key that is older than that of `lock`, and the revision at which it was read.
     private func predecessor(of lock: Lock) async throws -> (KeyValue, Revision)? {
         var older = try Etcdserverpb_RangeRequest(.prefix(name + "/"))
-        (older.sortTarget, older.sortOrder, older.limit, older.keysOnly) = (.create, .descend, Self.pageSize, true)
+        older.sortTarget = .create
+        older.sortOrder = .descend
+        older.limit = Self.pageSize
+        older.keysOnly = true
         var before = lock.fencingToken
         while true {
             older.maxCreateRevision = max(before.rawValue, 2) - 1
             let request = Etcdserverpb_TxnRequest.with {
-                ($0.compare, $0.success) = ([lock.isHeld.message], [.with { $0.requestRange = older }])
+                $0.compare = [lock.isHeld.message]
+                $0.success = [.with { $0.requestRange = older }]
             }
             let response: Etcdserverpb_TxnResponse = try await client.call(.txn, request)
             guard response.succeeded, let page = response.responses.first?.responseRange else { throw Self.lost(lock) }

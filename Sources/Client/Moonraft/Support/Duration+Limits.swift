@@ -2,10 +2,10 @@ import NIOCore
 
 extension Duration {
     /// Ten years. Longer times are cut to it, so that no sum of times overflows.
-    package static let longestWait = Duration.seconds(315_360_000)
+    package static let maxWait = Duration.seconds(315_360_000)
 
     /// The instant at which this time has passed.
-    var fromNow: ContinuousClock.Instant { .now + min(max(self, .zero), .longestWait) }
+    var fromNow: ContinuousClock.Instant { .now + min(max(self, .zero), .maxWait) }
 }
 
 extension EventLoop {

@@ -136,7 +136,7 @@ package final class ClusterChannel: Sendable {
             } catch var error as CallError {
                 if Task.isCancelled { throw CallError.cancelled(error.origin) }
                 // Other calls have taken the last streams of this connection.
-                if connection != nil, error.message == CallError.noFreeStream.message { continue }
+                if connection != nil, error.origin == .unsent, error.reason == .overloaded { continue }
                 let decision = retry.failed(with: error)
                 if error.kind == .rejected { pool.noteSuccess() }
                 if decision.discardsToken, let login { tokens.discard(login) }
@@ -149,7 +149,7 @@ package final class ClusterChannel: Sendable {
                 guard decision.retries, isAllowed, error.code != .deadlineExceeded else { throw error }
                 cause = connection.map { "\($0.endpoint): \(error.message)" } ?? error.message
                 if decision.discardsToken { continue }
-                try? await Task.sleep(until: min(backoff.next().fromNow, deadline ?? Duration.longestWait.fromNow))
+                try? await Task.sleep(until: min(backoff.next().fromNow, deadline ?? Duration.maxWait.fromNow))
             }
         }
     }
@@ -210,13 +210,16 @@ package final class ClusterChannel: Sendable {
     }
 
     private func logIn(_ user: String, _ password: String, timeout: Duration) async -> Result<String?, CallError> {
-        let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (user, password) }
+        let request = Etcdserverpb_AuthenticateRequest.with {
+            $0.name = user
+            $0.password = password
+        }
         do throws(CallError) {
             let response: Etcdserverpb_AuthenticateResponse = try await call(.authenticate, request, timeout: timeout)
             logger.debug("logged in", metadata: ["user": "\(user)"])
             return .success(response.token)
         } catch {
-            return error.message.hasSuffix("authentication is not enabled") ? .success(nil) : .failure(error)
+            return error.reason == .authNotEnabled ? .success(nil) : .failure(error)
         }
     }
 }

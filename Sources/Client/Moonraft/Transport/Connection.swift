@@ -1,5 +1,6 @@
 import GRPCCore
 import GRPCNIOTransportHTTP2TransportServices
+import MoonraftBase
 import NIOCore
 import NIOHTTP2
 import Synchronization
@@ -10,7 +11,7 @@ package final class Connection: Sendable {
     package typealias Transport = HTTP2ClientTransport.WrappedChannel
 
     /// As in etcd's Go client. grpc-swift applies the limit for requests to responses too.
-    private static let maximumMessageBytes = Int(Int32.max)
+    private static let maxMessageBytes = Int(Int32.max)
     /// If a request has not been written this long after its deadline, the connection is closed.
     private static let stalledWriteTime = Duration.milliseconds(500)
 
@@ -34,7 +35,8 @@ package final class Connection: Sendable {
                     to: endpoint, applicationProtocol: "h2", timeout: configuration.connectTimeout
                 ) { channel in
                     configure(channel).flatMapThrowing { configured in
-                        let (pipeline, state) = (channel.pipeline.syncOperations, ConnectionState())
+                        let pipeline = channel.pipeline.syncOperations
+                        let state = ConnectionState()
                         let http2 = try pipeline.handler(type: NIOHTTP2Handler.self)
                         try pipeline.addHandler(ConnectionObserver(state, usesTLS: usesTLS), position: .after(http2))
                         return (configured, state)
@@ -112,7 +114,7 @@ package final class Connection: Sendable {
                 try await Task.sleep(until: lastRead + time)
                 continue
             }
-            if facts.openCalls > 0, facts.openCalls < facts.maximumStreams {
+            if facts.openCalls > 0, facts.openCalls < facts.maxStreams {
                 // Any response will do, even an error.
                 _ = try? await exchange(.healthCheck, ByteBuffer(), headers: [], until: timeout.fromNow) { _ in }
                 if state.facts.withLock({ $0.lastRead }) == lastRead {
@@ -166,7 +168,7 @@ package final class Connection: Sendable {
         if method.needsLeader { metadata.addString("true", forKey: "hasleader") }
         for header in headers { metadata.addString(header.value, forKey: header.name) }
         var options = CallOptions.defaults
-        options.maxRequestMessageBytes = Self.maximumMessageBytes
+        options.maxRequestMessageBytes = Self.maxMessageBytes
         let descriptor = MethodDescriptor(
             fullyQualifiedService: method.service, method: method.name,
             type: method.staysOpen ? .bidirectionalStreaming : .serverStreaming)
@@ -213,15 +215,15 @@ package final class Connection: Sendable {
 
     private func finish(_ status: Status, _ trailers: Metadata, _ deadline: ContinuousClock.Instant?) throws -> [String]
     {
-        if status.code == .ok { return trailers[stringValues: "moonraft-plugin-warning"].map(percentDecoded) }
+        if status.code == .ok { return trailers[stringValues: Trailer.warning].map(percentDecoded) }
         // grpc-swift makes up this status for a stream that ends without one.
-        if status.message.hasPrefix("Stream unexpectedly closed"), !status.message.contains("RST_STREAM") {
+        if StreamFailure(status.message) == .closed {
             if let deadline, deadline - .now < .milliseconds(1) { throw CallError.deadlineExceeded(.sent) }
             throw lost(.sent)
         }
-        var error = CallError(StatusCode(rawValue: status.code.rawValue) ?? .unknown, status.message)
-        error.requestID = trailers[stringValues: "moonraft-request-id"].first { _ in true }
-        throw error
+        throw CallError(StatusCode(rawValue: status.code.rawValue) ?? .unknown, status.message) { name in
+            trailers[stringValues: name].first { _ in true }.map(percentDecoded)
+        }
     }
 
     private func lost(_ origin: CallError.Origin) -> CallError {

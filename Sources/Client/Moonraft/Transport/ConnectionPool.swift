@@ -8,7 +8,7 @@ final class ConnectionPool: Sendable {
     private typealias Round = OneShot<Result<Connection, CallError>>
 
     /// For about 6,000 open calls and watches, even if servers allow only 100 streams on each.
-    private static let maximumConnections = 64
+    private static let maxConnections = 64
 
     private struct State {
         var current: Connection?
@@ -44,7 +44,12 @@ final class ConnectionPool: Sendable {
     }
 
     /// A member has evaluated a request, so the next failure gets a new connection without a pause.
-    func noteSuccess() { state.withLock { ($0.fruitlessRounds, $0.backoff) = (0, Backoff()) } }
+    func noteSuccess() {
+        state.withLock {
+            $0.fruitlessRounds = 0
+            $0.backoff = Backoff()
+        }
+    }
 
     func close() {
         let (open, round) = state.withLock {
@@ -64,7 +69,7 @@ final class ConnectionPool: Sendable {
             } else if let usable = state.open.values.first(where: \.acceptsCalls) {
                 state.current = usable
                 round.resolve(.success(usable))
-            } else if state.open.count >= Self.maximumConnections {
+            } else if state.open.count >= Self.maxConnections {
                 round.resolve(.failure(.noFreeStream))
             } else {
                 state.round = round
@@ -105,7 +110,10 @@ final class ConnectionPool: Sendable {
         let id = ObjectIdentifier(connection)
         let isClosed = state.withLock { state in
             defer {
-                (state.current, state.open[id], state.round, state.next) = (connection, connection, nil, index + 1)
+                state.current = connection
+                state.open[id] = connection
+                state.round = nil
+                state.next = index + 1
             }
             return state.isClosed
         }

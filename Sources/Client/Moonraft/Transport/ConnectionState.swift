@@ -8,14 +8,14 @@ final class ConnectionState: Sendable {
         var lastRead = ContinuousClock.now
         var openCalls = 0
         /// If the server names no limit, as current etcd does, SwiftNIO keeps this one, and holds further streams back.
-        var maximumStreams = 100
+        var maxStreams = 100
         /// Whether new calls must use another connection.
         var isRetired = false
         /// Why the connection has failed.
         var failure: ConnectError?
 
         /// One stream stays free for the health check.
-        var acceptsCalls: Bool { !isRetired && openCalls < max(1, maximumStreams - 1) }
+        var acceptsCalls: Bool { !isRetired && openCalls < max(1, maxStreams - 1) }
     }
 
     let facts = Mutex(Facts())
@@ -48,7 +48,7 @@ final class ConnectionObserver: ChannelInboundHandler {
         switch unwrapInboundIn(data).payload {
         case .settings(.settings(let settings)):
             if let limit = settings.last(where: { $0.parameter == .maxConcurrentStreams }) {
-                state.facts.withLock { $0.maximumStreams = limit.value }
+                state.facts.withLock { $0.maxStreams = limit.value }
             }
             state.readiness.resolve(true)
         case .goAway: state.facts.withLock { $0.isRetired = true }

@@ -31,7 +31,7 @@ package struct Dialer: Sendable {
             }.flatMap { initializer(channel) }
         }
         let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connectTimeout(TimeAmount(min(timeout, .longestWait)))
+            .connectTimeout(TimeAmount(min(timeout, .maxWait)))
         switch endpoint.address {
         case .tcp(let host, let port):
             return try await bootstrap.connect(host: host, port: port, channelInitializer: initialize)

@@ -8,7 +8,10 @@ extension Method {
         switch request {
         case let range as Etcdserverpb_RangeRequest where range.serializable: with { $0.needsLeader = false }
         case let txn as Etcdserverpb_TxnRequest where txn.isReadOnly:
-            with { ($0.effect, $0.needsLeader) = (.read, !txn.isSerializable) }
+            with {
+                $0.effect = .read
+                $0.needsLeader = !txn.isSerializable
+            }
         case let list as Etcdserverpb_MemberListRequest where list.linearizable: with { $0.needsLeader = true }
         case let alarm as Etcdserverpb_AlarmRequest where alarm.action == .get: with { $0.effect = .read }
         default: self

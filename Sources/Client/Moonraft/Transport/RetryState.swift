@@ -8,7 +8,7 @@ struct RetryState {
     }
 
     /// How many tokens the server may reject in one call. Each change of a user or role ends all JWTs of etcd 3.5.
-    static let maximumLogins = 3
+    static let maxLogins = 3
 
     let effect: Method.Effect
     let endpointCount: Int
@@ -31,7 +31,7 @@ struct RetryState {
             return Decision(retries: isLost || error.origin == .connect && waitsForConnection)
         case .tokenRejected:
             logins += 1
-            return Decision(retries: canLogIn && logins <= Self.maximumLogins, discardsToken: canLogIn)
+            return Decision(retries: canLogIn && logins <= Self.maxLogins, discardsToken: canLogIn)
         case .noLeader:
             return Decision(retries: true, leavesMember: true)
         case .wrongMember:
@@ -41,7 +41,7 @@ struct RetryState {
             return Decision(retries: true)
         case .interrupted:
             // Unless a stream was reset, an internal error would only happen again.
-            let isLasting = error.code == .internal && !error.message.contains("RST_STREAM")
+            let isLasting = error.code == .internal && StreamFailure(error.message) != .reset
             return Decision(retries: effect != .write && !isLasting, leavesMember: true)
         case .rejected:
             return Decision()

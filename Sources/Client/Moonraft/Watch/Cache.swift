@@ -96,7 +96,10 @@ public final class Cache: Sendable {
                 if !Task.isCancelled {
                     client.channel.logger.error("a cache has stopped", metadata: ["error": "\(error)"])
                 }
-                return change { ($0.failure, $0.isConnected) = (failure, false) }
+                return change {
+                    $0.failure = failure
+                    $0.isConnected = false
+                }
             }
         }
     }
@@ -130,7 +133,7 @@ extension Cache.Snapshot {
 
 extension MoonraftClient {
     /// How often a compaction may interrupt the pages of a cache's list, before it asks for all keys in one response.
-    private static let maximumPagedLists = 2
+    private static let maxPagedLists = 2
 
     /// Keeps a copy of a range while `body` runs. The body begins once the copy is complete.
     ///
@@ -148,7 +151,7 @@ extension MoonraftClient {
     }
 
     fileprivate func listForCache(_ range: KeyRange) async throws -> KeyValueList.Page {
-        for _ in 0..<Self.maximumPagedLists {
+        for _ in 0..<Self.maxPagedLists {
             do {
                 return try await list(range).collect()
             } catch MoonraftError.Code.compacted, MoonraftError.Code.futureRevision {}

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 
 /// One watch over any number of connections. Each watch has a stream of its own, because etcd 3.5 stops all watches of a
@@ -43,7 +44,9 @@ package struct WatchLoop {
             channel,
             .with {
                 ($0.key, $0.rangeEnd) = range.encoded
-                ($0.fragment, $0.progressNotify, $0.prevKv) = (true, true, includesPrevious)
+                $0.fragment = true
+                $0.progressNotify = true
+                $0.prevKv = includesPrevious
             })
         position = WatchPosition(seen: revision?.rawValue, witness: witness.map { ($0.key, $0.modRevision, $0) })
         needsCheck = revision != nil && !isTrusted
@@ -87,7 +90,8 @@ package struct WatchLoop {
         if let revision = position.resumeRevision { create.startRevision = max(revision, request.startRevision) }
         var options = ClusterChannel.Options(timeout: channel.configuration.requestTimeout)
         // Another member may have another history, so later streams are repeated only by this loop.
-        (options.limitsWholeStream, options.retries) = (false, isFirstStream)
+        options.limitsWholeStream = false
+        options.retries = isFirstStream
         isFirstStream = false
         position.beginStream()
         let channel = channel
@@ -110,12 +114,17 @@ package struct WatchLoop {
 
     /// A watch from a revision that a restored cluster has not reached would wait in silence, and then skip events.
     private mutating func checkHistory() async throws {
-        var read = Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (request.key, true) }
+        var read = Etcdserverpb_RangeRequest.with {
+            $0.key = request.key
+            $0.countOnly = true
+        }
         do {
             let now: Etcdserverpb_RangeResponse = try await channel.call(.range, read)
             try position.check(current: now.header, isFutureAllowed: request.startRevision > now.header.revision)
             guard let witness = position.witness else { return }
-            (read.key, read.revision, read.countOnly) = (witness.key.bytes, witness.revision.rawValue, false)
+            read.key = witness.key.bytes
+            read.revision = witness.revision.rawValue
+            read.countOnly = false
             let then: Etcdserverpb_RangeResponse = try await channel.call(.range, read)
             guard then.kvs.first.map(KeyValue.init) == witness.keyValue else {
                 throw MoonraftError(.historyChanged, "revision \(witness.revision) is not what it was")
@@ -130,8 +139,7 @@ package struct WatchLoop {
 extension CallError {
     /// etcd puts the text of a status into this field, with or without its code.
     init(cancelReason reason: String) {
-        let start = reason.hasPrefix("rpc error: ") ? reason.firstRange(of: "desc = ")?.upperBound : nil
-        self.init(.failedPrecondition, String(reason[(start ?? reason.startIndex)...]))
+        self.init(.failedPrecondition, withoutGRPCPrefix(reason))
     }
 }
 

@@ -20,7 +20,10 @@ struct WatchPosition {
     /// leave out a delete at that revision.
     var resumeRevision: Int64? { seen.map { max($0, 1) } }
 
-    mutating func beginStream() { (resumedAfter, fragments) = (seen ?? 0, []) }
+    mutating func beginStream() {
+        resumedAfter = seen ?? 0
+        fragments = []
+    }
 
     /// Takes the response that confirms a stream, and returns the revision after which its events are new.
     mutating func created(_ header: Etcdserverpb_ResponseHeader, requested: Int64) throws -> Revision {

@@ -28,7 +28,7 @@ package struct ForcedCluster {
             meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
             meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
         }
-        meta.confState = ConfState(voters: [own.id]).encoded()
+        meta.confState = ConfState(voters: [own.id]).encoded
         meta.forcedMembershipIndex = lastIndex
         // A member that was alone already, and keeps its whole log, continues its history.
         if !dropped.isEmpty || hasLostEntries { meta.history = meta.history.forced(at: lastIndex, id: id, time: time) }

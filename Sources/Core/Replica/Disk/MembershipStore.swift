@@ -1,9 +1,9 @@
 // A copy of the membership outside the database: `DATA/member/membership`. A member whose database is lost needs it to
-// reach the others and to vote. The content is a protobuf message, {1 index, 2 term, 3 confState, 4 members*}. It is empty
-// for a sole voter, which has nobody to ask for a repair.
+// reach the others and to vote. It is empty for a sole
+// voter, which has nobody to ask for a repair.
 
 import MoonraftDisk
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -21,6 +21,24 @@ package struct SavedMembership: Equatable, Sendable {
     }
 }
 
+extension SavedMembership: ProtobufRepresentable {
+    package init(proto: Format_SavedMembership) throws(ApplyError) {
+        index = proto.index
+        term = proto.term
+        confState = try ConfState(proto: proto.confState)
+        members = try proto.members.map(Member.init(proto:))
+    }
+
+    package var proto: Format_SavedMembership {
+        .with {
+            $0.index = index
+            $0.term = term
+            $0.confState = confState.proto
+            $0.members = members.map(\.proto)
+        }
+    }
+}
+
 /// Reads and writes the file. The host saves it when the replica returns `HandshakeEffect.saveMembership`.
 package struct MembershipStore {
     private let file: SmallFile
@@ -33,33 +51,11 @@ package struct MembershipStore {
     /// Nil for a sole voter, and when the file is missing or damaged. The replica then writes it again.
     package func load() -> SavedMembership? {
         guard let bytes = try? file.read(), !bytes.isEmpty else { return nil }
-        return try? bytes.withUnsafeBytes { bytes -> SavedMembership? in
-            var saved = SavedMembership()
-            var reader = ProtoReader(bytes)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: saved.index = try reader.uint64(tag)
-                case 2: saved.term = try reader.uint64(tag)
-                case 3:
-                    guard let state = ConfState(stored: [UInt8](try reader.slice(tag))) else { return nil }
-                    saved.confState = state
-                case 4: saved.members.append(try Member(try reader.slice(tag)))
-                default: try reader.skip(tag)
-                }
-            }
-            return saved
-        }
+        return bytes.withUnsafeBytes { try? SavedMembership($0) }
     }
 
     /// Returns once the new content is durable.
     package func save(_ membership: SavedMembership?) throws(DiskError) {
-        var writer = ByteWriter(capacity: 256)
-        if let membership {
-            writer.uint64(1, membership.index)
-            writer.uint64(2, membership.term)
-            writer.message(3, membership.confState.encoded())
-            for member in membership.members { writer.nested(4) { member.encode(into: &$0) } }
-        }
-        try file.replace(with: writer.bytes)
+        try file.replace(with: membership?.encoded ?? [])
     }
 }

@@ -244,7 +244,7 @@ package struct Recovered {
     ) throws {
         let base = RaftLog.bootstrap
         machine.found(members: members, index: base.snapshotIndex, term: base.snapshotTerm)
-        machine.confState = ConfState(voters: members.map(\.id)).encoded()
+        machine.confState = ConfState(voters: members.map(\.id)).encoded
         machine.history = HistoryIdentity(.bootstrap)
         if let pending = machine.freeze() {
             try host.commit(pending)
@@ -272,7 +272,7 @@ package struct Recovered {
             }
             // A data directory of a single member, written before the membership was stored.
             confState = ConfState(voters: [id])
-            machine.confState = confState.encoded()
+            machine.confState = confState.encoded
         } else {
             confState = ConfState()
         }

@@ -21,9 +21,10 @@ extension StoredMeta {
         forcedMembershipIndex = 0
         termStarts = TermStarts()
         origin = 0
-        confState = ConfState(
-            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
-        )
-        .encoded()
+        confState =
+            ConfState(
+                voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
+            )
+            .encoded
     }
 }

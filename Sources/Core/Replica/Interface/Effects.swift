@@ -116,8 +116,6 @@ package struct SnapshotRequest: Sendable, Equatable {
     package var entriesBehind: UInt64
     /// The leader's message. The host replaces its metadata by those of the copy, which may be later.
     package var message: Message
-    /// Whether the peer's release can read a database with checksums.
-    package var readsChecksums = true
 }
 
 /// How far a member's log is behind the leader's.

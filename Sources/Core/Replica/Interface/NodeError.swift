@@ -25,7 +25,7 @@ package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case peerURLExists = 16
     case notLearner = 17
     case tooManyLearners = 18
-    /// A member has not yet reported that it supports the command.
+    /// The cluster's feature level is too low for the command.
     case notCapable = 19
 }
 

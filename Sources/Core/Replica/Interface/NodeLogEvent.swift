@@ -51,6 +51,8 @@ package enum NodeLogEvent: Sendable, Equatable {
     case repairFinished(revision: Int64, took: UInt64)
     /// The database was rebuilt in the format with checksums, or in the one without.
     case databaseConverted(hasChecksums: Bool)
+    /// From now on, members of a release without this level cannot take part.
+    case featureLevelRaised(FeatureLevel)
 
     // Scheduled backups.
     /// `removed`: how many old backups were deleted.
@@ -88,6 +90,8 @@ package enum NodeLogEvent: Sendable, Equatable {
 
     /// A rare event without a case of its own, described in words.
     case note(NoteLevel, String)
+    /// Repeats the line before it in etcd's words.
+    case etcdLine(EtcdLogLine)
 }
 
 extension NodeLogEvent {
@@ -96,7 +100,7 @@ extension NodeLogEvent {
     package struct Topic: Hashable, Sendable {
         package enum Kind: Sendable {
             case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
-                slowRequest, rejection, watch, peer, start, users, plugins, backup, damage, repair, note
+                slowRequest, rejection, watch, peer, start, users, plugins, backup, damage, repair, note, etcdLine
         }
 
         package var kind: Kind
@@ -113,6 +117,8 @@ extension NodeLogEvent {
         case .memberAdded(let member, _), .memberPromoted(let member, _), .memberRemoved(let member, _),
             .memberUpdated(let member, _, _):
             Topic(kind: .membership, subject: member.id)
+        case .etcdLine(let line): Topic(kind: .etcdLine, subject: line.rawValue)
+        case .featureLevelRaised: Topic(kind: .membership)
         case .usersChanged: Topic(kind: .users)
         case .pluginsProposed, .pluginsDecided: Topic(kind: .plugins)
         case .compacted, .defragmented: Topic(kind: .compaction)

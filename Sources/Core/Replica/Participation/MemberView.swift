@@ -16,7 +16,7 @@ struct MemberView {
     var hasUnappliedChange: Bool
     /// Nil while it has no state.
     var history: HistorySummary?
-    var newestCommandInUse: UInt8
+    var featureLevel: FeatureLevel
     /// Nil if the operator changes the membership.
     var wanted: WantedMembers?
     /// Whether it has been without a leader for longer than an election takes, and reaches no quorum.

@@ -48,15 +48,17 @@ struct Participation {
     /// Whether the messages of a peer must be dropped.
     func ignores(_ peer: NodeID) -> Bool { rivals.hasOtherEntries(peer) }
 
-    /// The newest command that a peer supports; 0 when it has never been met. A peer that is down counts with what it
-    /// reported in its last handshake. With an older release it can no longer rejoin.
-    func newestCommand(of peer: NodeID) -> UInt8 {
-        // A rival is never admitted, but only a release that knows histories sends one.
-        if rivals.all.contains(where: { $0.id == peer && $0.isOfSameCluster && $0.history != nil }) {
-            return Command.Kind.beginHistory.rawValue
-        }
-        return reported[peer]?.newestCommand ?? peerInfo.incarnations.entries.first { $0.id == peer }?.newestCommand
-            ?? 0
+    /// The level that a member with another history permits; nil if this member is no such rival. It is never admitted, and
+    /// must not keep the cluster from the level that has the alarm about it.
+    func permittedFeatureLevel(ofRival peer: NodeID) -> FeatureLevel? {
+        rivals.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel
+    }
+
+    /// Disconnects the peers that were admitted before the cluster rose above what they support. Their next Hello is rejected.
+    mutating func dropPeers(below level: FeatureLevel) -> [HandshakeEffect] {
+        let outdated = reported.filter { $0.value.supportedFeatureLevel < level }.keys.sorted()
+        for peer in outdated { reported[peer] = nil }
+        return outdated.map(HandshakeEffect.disconnect)
     }
 
     /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
@@ -150,7 +152,8 @@ struct Participation {
     /// Why this member and the peer must not communicate; nil when there is no reason.
     private mutating func reject(_ check: PeerCheck, _ rival: Rival?, _ decision: inout Decision) -> HandshakeRejection?
     {
-        let (view, peer) = (check.view, check.hello.peer)
+        let view = check.view
+        let peer = check.hello.peer
         // The list of a cluster's first member names only itself, so it has elected itself without a wait.
         let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.standing.isUnused)
         if isNew, check.knowsOtherDirectory { decision.effects += leave(view.lostDirectory(reportedBy: peer)) }
@@ -205,10 +208,10 @@ struct Participation {
         let mayBeNew = hello.peerInfo.knowsLaterMembership(than: peerInfo)
         var incarnations = peerInfo.incarnations
         incarnations.remove(where: view.departed.contains)
+        // A table with the number 0 could not be read again.
         if hello.peerInfo.incarnation != 0, incarnations[hello.peer] == nil {
             incarnations.add(hello.peer, hello.peerInfo.incarnation)
         }
-        incarnations.note(hello.peer, newestCommand: hello.peerInfo.newestCommand)
         for entry in hello.peerInfo.incarnations.entries
         where entry.id != view.id && incarnations[entry.id] == nil && !view.departed.contains(entry.id)
             && (mayBeNew || view.member(entry.id) != nil || view.confState.contains(entry.id))

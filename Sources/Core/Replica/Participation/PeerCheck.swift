@@ -90,32 +90,33 @@ struct PeerCheck {
 
     /// Whether the peer's id has taken part with another data directory than its present one.
     private var hasLostDirectory: Bool {
-        if let known = own.incarnations[peer] { return theirs.incarnation != 0 && theirs.incarnation != known }
+        if let known = own.incarnations[peer] { return theirs.incarnation != known }
         // After an import from etcd no incarnation is known.
         let isEmpty = (theirs.history?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
-        return isEmpty && theirs.newestCommand >= Command.Kind.beginHistory.rawValue && !view.holdsNothing
+        return isEmpty && theirs.supportedFeatureLevel >= .version06 && !view.holdsNothing
             && view.member(peer)?.hasTakenPart(in: view.history?.identity) == true
     }
 
     var oldRelease: HandshakeRejection? {
-        guard theirs.newestCommand < view.newestCommandInUse else { return nil }
+        guard theirs.supportedFeatureLevel < view.featureLevel else { return nil }
         return HandshakeRejection(
             reason: .oldRelease,
             message:
-                "the log of the cluster has commands that the release of \(view.describe(peer)) does not know; upgrade it"
+                "the cluster has feature level \(view.featureLevel), which the release of \(view.describe(peer)) does not support; upgrade it"
         )
     }
 
     func rival(_ conflict: Rival.Conflict, now: UInt64) -> Rival {
         var standing = theirs.standing
-        // Earlier releases say only whether they have a leader. A member that dials others is not alone.
+        // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
         if theirs.history == nil, hello.hasLeader { standing.activeVoters = 2 }
         let address = hello.peerURLs.isEmpty ? "" : " at " + hello.peerURLs.joined(separator: ",")
         return Rival(
             id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
             isOfSameCluster: !hello.isOfOtherCluster, standing: standing, history: theirs.history,
             isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
-            isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs)
+            isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs,
+            permittedFeatureLevel: theirs.permittedFeatureLevel)
     }
 
     /// Whether this member obeys a rival that says that it was removed. A side that can work never does, and neither

@@ -28,6 +28,7 @@ struct Rival: Equatable {
     /// Whether its id is a voter of this member's membership.
     var isVoter = false
     var peerURLs: [String] = []
+    var permittedFeatureLevel = FeatureLevel.oldest
 
     /// Whether the rival holds writes that the operator may not know to be missing. A restore drops the later writes of its
     /// parent on purpose, so of other clusters only a restored one counts, and only if it has accepted writes.

@@ -6,17 +6,15 @@
 // the handshake, and a peer is in the table before its first message reaches Raft. An incarnation never changes: a
 // member that has lost its disk gets a new id.
 
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftRaftCore
-import MoonraftStateMachine
 
 /// The known incarnations, by member.
 package struct IncarnationTable: Equatable, Sendable {
     package struct Entry: Equatable, Sendable {
         package var id: NodeID
         package var incarnation: UInt64
-        /// The newest command that the member supported at its last handshake.
-        package var newestCommand = Command.Kind.newestKnownToAll
+
     }
 
     /// The maximum number of entries; far more than a cluster has members. Removed members are dropped. A longer table
@@ -37,12 +35,6 @@ package struct IncarnationTable: Equatable, Sendable {
         entries.insert(Entry(id: id, incarnation: incarnation), at: position)
     }
 
-    /// Records the newest command that a member in the table supports.
-    mutating func note(_ id: NodeID, newestCommand: UInt8) {
-        guard let position = entries.firstIndex(where: { $0.id == id }) else { return }
-        entries[position].newestCommand = newestCommand
-    }
-
     /// Removes members. Their ids are never used again.
     mutating func remove(where isGone: (NodeID) -> Bool) { entries.removeAll { isGone($0.id) } }
 
@@ -53,36 +45,21 @@ package struct IncarnationTable: Equatable, Sendable {
 }
 
 extension IncarnationTable {
-    /// Writes the table as repeated field `field`: {1 member id, 2 incarnation, 3 newest command}. Field 3 is absent
-    /// while it has its default value.
-    package func encode(into writer: inout ByteWriter, field: UInt32) {
-        for entry in entries {
-            writer.nested(field) {
-                $0.uint64(1, entry.id)
-                $0.uint64(2, entry.incarnation)
-                if entry.newestCommand != Command.Kind.newestKnownToAll { $0.uint64(3, UInt64(entry.newestCommand)) }
-            }
+    /// Nil when an entry is malformed or a duplicate, or when there are too many.
+    package init?(_ protos: [Format_Incarnation]) {
+        guard protos.count <= Self.maxEntries else { return nil }
+        for entry in protos {
+            guard entry.member != 0, entry.incarnation != 0, self[entry.member] == nil else { return nil }
+            add(entry.member, entry.incarnation)
         }
     }
 
-    /// Reads one such field.
-    ///
-    /// - Returns: false when the entry is malformed or a duplicate, or when there are too many.
-    package mutating func take(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Bool {
-        var reader = ProtoReader(bytes)
-        var entry = Entry(id: 0, incarnation: 0)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: entry.id = try reader.uint64(tag)
-            case 2: entry.incarnation = try reader.uint64(tag)
-            case 3: entry.newestCommand = UInt8(clamping: try reader.uint64(tag))
-            default: try reader.skip(tag)
+    package var protos: [Format_Incarnation] {
+        entries.map { entry in
+            .with {
+                $0.member = entry.id
+                $0.incarnation = entry.incarnation
             }
         }
-        guard entry.id != 0, entry.incarnation != 0, entries.count < Self.maxEntries, self[entry.id] == nil
-        else { return false }
-        add(entry.id, entry.incarnation)
-        note(entry.id, newestCommand: entry.newestCommand)
-        return true
     }
 }

@@ -50,7 +50,7 @@ package struct IntegrityMessage: Sendable, Equatable {
     package var body: Body
 
     package enum Body: Sendable, Equatable {
-        /// Sent only to members that have announced `Command.Kind.beginHistory`.
+        /// Sent only to members that support feature level 0.6.
         case hashRequest(HashRequest)
         case hashReport(HashReport)
         /// The leader reports that the receiver's hash differs from that of the majority.
@@ -99,7 +99,8 @@ extension IntegrityMessage.Body {
     init(_ kind: PeerMessage.Kind, _ reader: inout PeerReader) throws(PeerMessageError) {
         switch kind {
         case .hashRequest:
-            let (round, index) = (try reader.varint(), try reader.varint())
+            let round = try reader.varint()
+            let index = try reader.varint()
             guard let depth = HashRequest.Depth(rawValue: try reader.byte()) else { throw .numberTooLarge }
             self = .hashRequest(HashRequest(round: round, index: index, depth: depth, agreedRound: try reader.varint()))
         case .hashReport:

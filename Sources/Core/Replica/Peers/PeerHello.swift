@@ -5,15 +5,16 @@ import MoonraftStateMachine
 
 /// What a member reports to its peers about its data in each handshake.
 package struct PeerInfo: Equatable, Sendable {
-    /// The incarnation of its data directory; 0 for a version before 0.3, which has none.
+    /// The incarnation of its data directory.
     package var incarnation: UInt64 = 0
     /// Whether the member is new, has no data, and waits for the other members' Hello messages before it participates.
     package var isWaiting = false
     package var incarnations = IncarnationTable()
-    /// The number of the newest command that the member supports. Versions before 0.4 do not send it.
-    package var newestCommand = Command.Kind.newestKnownToAll
-    /// The log index up to which the member knows the membership; 0 before it has received the log, and for versions
-    /// before 0.4.
+    /// The highest level that its release supports.
+    package var supportedFeatureLevel = FeatureLevel.oldest
+    /// The level at which its operator holds the cluster; nil for none.
+    package var maxFeatureLevel: FeatureLevel?
+    /// The log index up to which the member knows the membership; 0 before it has received the log.
     package var membershipIndex: LogIndex = 0
     /// The members that its configuration asks for.
     package var wanted = WantedMembers.Summary()
@@ -26,6 +27,12 @@ package struct PeerInfo: Equatable, Sendable {
     package var isDamaged = false
 
     package init() {}
+
+    /// The highest level to which this member lets the cluster rise.
+    var permittedFeatureLevel: FeatureLevel { min(supportedFeatureLevel, maxFeatureLevel ?? .newest) }
+
+    /// Hashes are not stored, so two members compare them whatever the cluster's level is.
+    var comparesHashes: Bool { supportedFeatureLevel >= .version06 }
 
     /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
     package func knowsLaterMembership(than other: PeerInfo) -> Bool { membershipIndex > other.membershipIndex }
@@ -71,7 +78,7 @@ package struct HandshakeRejection: Equatable, Sendable {
         case otherHistory
         /// One of them is no longer a member, as far as the other knows.
         case removed
-        /// The peer's release does not support commands that the cluster uses.
+        /// The peer's release does not support the cluster's feature level.
         case oldRelease
         /// One of them does not participate yet. This is normal.
         case waiting

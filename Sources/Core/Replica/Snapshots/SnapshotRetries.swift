@@ -35,7 +35,8 @@ struct SnapshotRetries {
             let before = failed[position].reusedBytes
             failed[position].reusedBytes = reusedBytes
             if before.map({ reusedBytes > $0 }) ?? true {
-                (failed[position].count, failed[position].retryAt) = (0, now)
+                failed[position].count = 0
+                failed[position].retryAt = now
                 return
             }
         }

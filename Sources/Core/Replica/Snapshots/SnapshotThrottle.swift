@@ -13,7 +13,7 @@ struct SnapshotThrottle {
     /// The first rate of a transfer while clients are active.
     static let initialRate = 32 << 20
     /// The highest rate while clients are active. From a higher one, slowing down would take too many ticks.
-    static let maximumRate = 512 << 20
+    static let maxRate = 512 << 20
     /// After this many ticks without a request, the rate has no limit.
     static let idleTicks = 5
     /// How many ticks with requests define the usual latency.
@@ -47,7 +47,7 @@ struct SnapshotThrottle {
         ticksWithoutRequest = 0
         guard isTransferring else { return }
         guard let tolerated else { return rate = Self.minimumRate }
-        rate = latency > tolerated ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maximumRate)
+        rate = latency > tolerated ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maxRate)
     }
 
     /// The highest latency that does not count as slow; nil while too little is known. It is at least the history's

@@ -23,7 +23,7 @@ package struct AutoCompactor {
     private var nextCompaction: UInt64 = 0
     private var lastCompacted: Int64 = 0
     private static let revisionInterval: UInt64 = 5 * 60 * 1000
-    private static let longestInterval: UInt64 = 60 * 60 * 1000
+    private static let maxInterval: UInt64 = 60 * 60 * 1000
 
     /// - Parameter now: monotonic milliseconds.
     package init(_ mode: AutoCompaction, now: UInt64) {
@@ -45,7 +45,7 @@ package struct AutoCompactor {
             nextCompaction = now &+ Self.revisionInterval
             return accept(currentRevision - retention)
         case .periodic(let period):
-            let interval = Swift.min(period, Self.longestInterval)
+            let interval = Swift.min(period, Self.maxInterval)
             if now >= nextSample {
                 nextSample = now &+ Swift.max(1, interval / 10)
                 samples.append((now, currentRevision))

@@ -8,18 +8,18 @@ struct LeaseClock {
     private static let toleranceNanoseconds: UInt64 = 250_000_000
 
     /// The clock is read at least once per tick, so a longer step is a pause.
-    private let longestStep: UInt64
+    private let maxStep: UInt64
     private var readAt: UInt64
     private var skipped: UInt64 = 0
 
     init(tickNanoseconds: UInt64, now: UInt64) {
-        longestStep = tickNanoseconds &+ Self.toleranceNanoseconds
+        maxStep = tickNanoseconds &+ Self.toleranceNanoseconds
         readAt = now
     }
 
     mutating func read(_ now: UInt64) -> LeaseTime {
         let step = now > readAt ? now &- readAt : 0
-        if step > longestStep { skipped &+= step &- longestStep }
+        if step > maxStep { skipped &+= step &- maxStep }
         readAt = max(readAt, now)
         return LeaseTime(nanoseconds: now &- skipped)
     }

@@ -6,7 +6,7 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 /// Who sent a request: a client of this member, or another member on behalf of its own client.
-enum RequestOrigin {
+enum RequestOrigin: Sendable {
     case local(any ResponseWaiter)
     case peer(NodeID, run: UInt64, number: UInt64)
 }
@@ -146,17 +146,12 @@ struct PendingTransfer {
 /// Repeats a renewal after the checkpoint that must precede it has been applied. Only the replica uses it.
 final class RenewalAfterCheckpoint: ResponseWaiter {
     let id: Int64
-    let requester: Box
+    let requester: RequestOrigin
     let since: UInt64
-
-    /// Lets a Sendable waiter hold the requester. Only the replica uses it.
-    struct Box: @unchecked Sendable {
-        let value: RequestOrigin
-    }
 
     init(_ id: Int64, _ requester: RequestOrigin, since: UInt64) {
         self.id = id
-        self.requester = Box(value: requester)
+        self.requester = requester
         self.since = since
     }
 

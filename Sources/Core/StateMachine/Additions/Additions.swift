@@ -1,21 +1,16 @@
 // What plugins add to a command: writes, and the reads on which their decision rests. All of it is literal data. Each
 // member checks the reads when it applies the command, and then runs the writes in the command's revision.
 //
-// An entry has its additions between the requirements and the body (Command.swift), as a message:
-//
-//   Additions    1 proposer, 2 reads*, 3 writes*, 4 leases*, 5 timer, 6 claim_milliseconds, 7 is_retry
-//   TrackedRead  1 kind, 2 key, 3 range_end, 4 keys, 5 number, 6 value
-//   AddedWrite   1 author, 2 path, 3 etcdserverpb.PutRequest, 4 etcdserverpb.DeleteRangeRequest
-//   SharedLease  1 ID, 2 TTL, 3 lifetime
-//   TimerStep    1 timer, 2 TimerState
+// An entry has its additions between the requirements and the body (Command.swift), as the message
+// `Additions` of proto/formats/state.proto.
 
 import MoonraftKVCodec
 
 /// The additions of one command.
 package struct Additions: Equatable, Sendable {
     /// The maximum number of added writes, and of tracked reads, of one command.
-    package static let maximumWrites = 1_000
-    package static let maximumReads = 2_000
+    package static let maxWrites = 1_000
+    package static let maxReads = 2_000
 
     /// The event loop that evaluated the request; never 0. It only matters for ``Contention``.
     package var proposer: UInt64 = 1
@@ -44,7 +39,7 @@ package struct Additions: Equatable, Sendable {
                     $0.int64(3, lease.lifetimeSeconds)
                 }
             }
-            if let timer { writer.nested(5, timer.encode) }
+            if let timer { writer.message(5, timer.encoded) }
             writer.uint64(6, claimMilliseconds)
             writer.bool(7, isRetry)
         }
@@ -60,13 +55,15 @@ package struct Additions: Equatable, Sendable {
             case 4:
                 guard let fields = try? NumberFields(try reader.slice(tag)), fields[1] != 0 else { throw .truncated }
                 leases.append(SharedLease(id: fields[1], ttlSeconds: fields[2], lifetimeSeconds: fields[3]))
-            case 5: timer = try TimerStep(try reader.slice(tag))
+            case 5:
+                guard let step = try? TimerStep(try reader.slice(tag)) else { throw .truncated }
+                timer = step
             case 6: claimMilliseconds = try reader.uint64(tag)
             case 7: isRetry = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }
-        guard writes.count <= Self.maximumWrites, reads.count <= Self.maximumReads else { throw .malformed }
+        guard writes.count <= Self.maxWrites, reads.count <= Self.maxReads else { throw .malformed }
     }
 }
 
@@ -111,10 +108,16 @@ package struct AddedWrite: Equatable, Sendable {
             case 2: path = try reader.text(tag)
             case 3:
                 let put = try PutRequestView(try reader.slice(tag))
-                (key, rangeEnd, value, lease) = (put.key.array, [], put.value.array, put.lease)
+                key = put.key.array
+                rangeEnd = []
+                value = put.value.array
+                lease = put.lease
             case 4:
                 let delete = try DeleteRangeRequestView(try reader.slice(tag))
-                (key, rangeEnd, value, lease) = (delete.key.array, delete.rangeEnd.array, nil, 0)
+                key = delete.key.array
+                rangeEnd = delete.rangeEnd.array
+                value = nil
+                lease = 0
             default: try reader.skip(tag)
             }
         }
@@ -170,7 +173,7 @@ package struct SharedLease: Equatable, Sendable {
 /// An entry has lost a conflict, or its retry has succeeded. Members use this to take turns at keys that many scripts
 /// write. It never influences what an entry does.
 package struct Contention: Equatable, Sendable {
-    static let maximumRanges = 16
+    static let maxRanges = 16
 
     package var proposer: UInt64
     package var isLost: Bool

@@ -8,7 +8,6 @@ extension StateMachine {
     func applyWithAdditions(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime)
         throws(ApplyError) -> ApplyResult
     {
-        newestCommand = max(newestCommand, Command.Kind.additions)
         let additions = try Additions(command.additions)
         guard command.kind.writesKeys else { throw .malformed }
         if let step = additions.timer, !timers.admits(step) { throw .timerStepTaken }
@@ -36,7 +35,7 @@ extension StateMachine {
     }
 
     private func contention(_ additions: Additions, lostAt stale: Int?) -> Contention {
-        let reads = (stale.map { [additions.reads[$0]] } ?? []) + additions.reads.prefix(Contention.maximumRanges - 1)
+        let reads = (stale.map { [additions.reads[$0]] } ?? []) + additions.reads.prefix(Contention.maxRanges - 1)
         return Contention(
             proposer: additions.proposer, isLost: stale != nil, ranges: reads.map(\.interval),
             claimMilliseconds: additions.claimMilliseconds)
@@ -75,7 +74,7 @@ extension StateMachine {
 
     /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `corrupt`, `noSpace`.
     func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts) throws(ApplyError) {
-        for lease in leases where lease.ttlSeconds > configuration.maximumLeaseTTLSeconds { throw .leaseTTLTooLarge }
+        for lease in leases where lease.ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }
         let revoked = command.kind == .leaseRevoke ? try NumberFields(command.body)[1] : 0
         for write in writes where write.lease != 0 {
             guard hasLease(write.lease), write.lease != revoked else { throw .leaseNotFound }

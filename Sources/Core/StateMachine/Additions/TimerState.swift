@@ -1,11 +1,11 @@
 // The schedule of the plugins' timers is replicated. Each step of a run is one command, which also advances the state of
 // its timer. Only one command can follow a state, so a step that two leaders have run takes effect once.
 
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// How far a timer has come.
 package struct TimerState: Equatable, Sendable {
-    package static let maximumCursorBytes = 4096
+    package static let maxCursorBytes = 4096
 
     /// The number of steps since the timer was first seen.
     package var sequence: UInt64 = 0
@@ -18,24 +18,11 @@ package struct TimerState: Equatable, Sendable {
 
     package init() {}
 
-    /// TimerState {1 sequence, 2 started_at, 3 steps, 4 cursor}.
-    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        var reader = ProtoReader(bytes)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: sequence = try reader.uint64(tag)
-            case 2: startedAt = try reader.int64(tag)
-            case 3: steps = try reader.uint64(tag)
-            case 4: cursor = try reader.slice(tag).array
-            default: try reader.skip(tag)
-            }
-        }
-    }
 }
 
 /// A timer with its state after a command.
-package struct TimerStep: Equatable, Sendable {
-    static let maximumNameBytes = 256
+package struct TimerStep: Equatable, Sendable, ProtobufRepresentable {
+    static let maxNameBytes = 256
 
     /// `BINDING/NAME`.
     package var timer = ""
@@ -46,35 +33,32 @@ package struct TimerStep: Equatable, Sendable {
         self.state = state
     }
 
-    init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        var reader = ProtoReader(bytes)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: timer = try reader.text(tag)
-            case 2: state = try TimerState(try reader.slice(tag))
-            default: try reader.skip(tag)
-            }
-        }
-        guard (1...Self.maximumNameBytes).contains(timer.utf8.count),
-            state.cursor?.count ?? 0 <= TimerState.maximumCursorBytes
-        else { throw .truncated }
+    package init(proto: Format_TimerStep) throws(ApplyError) {
+        guard (1...Self.maxNameBytes).contains(proto.timer.utf8.count),
+            proto.state.cursor.count <= TimerState.maxCursorBytes
+        else { throw .malformed }
+        timer = proto.timer
+        state.sequence = proto.state.sequence
+        state.startedAt = proto.state.startedAt
+        state.steps = proto.state.steps
+        state.cursor = proto.state.hasCursor ? Array(proto.state.cursor) : nil
     }
 
-    func encode(into writer: inout ByteWriter) {
-        writer.string(1, timer)
-        writer.nested(2) {
-            $0.uint64(1, state.sequence)
-            $0.int64(2, state.startedAt)
-            $0.uint64(3, state.steps)
-            if let cursor = state.cursor { $0.message(4, cursor) }
+    package var proto: Format_TimerStep {
+        .with {
+            $0.timer = timer
+            $0.state.sequence = state.sequence
+            $0.state.startedAt = state.startedAt
+            $0.state.steps = state.steps
+            if let cursor = state.cursor { $0.state.cursor = .init(cursor) }
         }
     }
 }
 
 /// The states of all timers.
-package struct TimerTable: Equatable, Sendable {
+package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
     /// Beyond this number, the timer whose last run is the oldest is forgotten.
-    static let maximumTimers = 1024
+    static let maxTimers = 1024
 
     private var states: [String: TimerState] = [:]
 
@@ -88,7 +72,7 @@ package struct TimerTable: Equatable, Sendable {
     func admits(_ step: TimerStep) -> Bool { step.state.sequence == (states[step.timer]?.sequence ?? 0) &+ 1 }
 
     mutating func take(_ step: TimerStep) {
-        if states[step.timer] == nil, states.count >= Self.maximumTimers,
+        if states[step.timer] == nil, states.count >= Self.maxTimers,
             let oldest = states.min(by: { ($0.value.startedAt, $0.key) < ($1.value.startedAt, $1.key) })
         {
             states[oldest.key] = nil
@@ -96,20 +80,12 @@ package struct TimerTable: Equatable, Sendable {
         states[step.timer] = step.state
     }
 
-    /// {1 TimerStep*}, in the order of the names.
-    var stored: [UInt8] {
-        ByteWriter.encode { writer in
-            for (timer, state) in states.sorted(by: { $0.key < $1.key }) {
-                writer.nested(1, TimerStep(timer: timer, state: state).encode)
-            }
-        }
+    package init(proto: Format_Timers) throws(ApplyError) {
+        for step in proto.timers { take(try TimerStep(proto: step)) }
     }
 
-    /// - Throws: `malformed`.
-    init(stored bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            guard tag.field == 1 else { return try reader.skip(tag) }
-            take(try TimerStep(try reader.slice(tag)))
-        }
+    package var proto: Format_Timers {
+        let steps = states.sorted { $0.key < $1.key }.map { TimerStep(timer: $0.key, state: $0.value) }
+        return .with { $0.timers = steps.map(\.proto) }
     }
 }

@@ -27,8 +27,12 @@ package struct TrackedRead: Hashable, Sendable {
     package var interval: KeyInterval { KeyInterval(key, rangeEnd) }
 
     init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        var (kind, keys, number, value) = (Int64(0), 0, Int64(0), [UInt8]())
-        (key, rangeEnd) = ([], [])
+        var kind = Int64(0)
+        var keys = 0
+        var number = Int64(0)
+        var value = [UInt8]()
+        key = []
+        rangeEnd = []
         var reader = ProtoReader(bytes)
         while let tag = try reader.next() {
             switch tag.field {

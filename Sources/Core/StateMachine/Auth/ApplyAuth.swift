@@ -1,6 +1,7 @@
 // Users and roles in the state machine: who may do what when a command is applied, and the commands that change it.
 
 import MoonraftKVCodec
+import MoonraftWire
 
 /// A user whose command is applied, or who asks about a lease.
 struct AuthorizedUser {
@@ -102,12 +103,10 @@ extension StateMachine {
             effect: change.map(ApplyEffect.authChanged) ?? .none)
     }
 
-    /// The response is AuthenticateResponse {2 token}.
     func applyAuthenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let (user, token) = try auth.authenticate(body)
-        var response = ByteWriter(capacity: 64)
-        response.string(2, token)
+        let response = Etcdserverpb_AuthenticateResponse.with { $0.token = token }
         return ApplyResult(
-            revision: store.currentRevision, body: response.bytes, effect: .authenticated(user: user, token: token))
+            revision: store.currentRevision, body: response.encoded, effect: .authenticated(user: user, token: token))
     }
 }

@@ -10,7 +10,8 @@ package struct AuthName: Hashable, Comparable, Sendable, ExpressibleByStringLite
     package var description: String { text }
 
     package static func == (left: Self, right: Self) -> Bool {
-        var (left, right) = (left.text, right.text)
+        var left = left.text
+        var right = right.text
         return left.withUTF8 { left in right.withUTF8 { left.elementsEqual($0) } }
     }
 

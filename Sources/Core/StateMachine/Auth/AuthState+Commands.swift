@@ -1,10 +1,11 @@
 // The rules for changing users and roles, with etcd's errors (server/auth/store.go).
 
-import MoonraftKVCodec
+import MoonraftFormats
+import MoonraftWire
 
 extension AuthState {
     /// The longest name of a user or role in bytes. The backend does not accept longer keys.
-    package static let maximumNameBytes = 511
+    package static let maxNameBytes = 511
 
     /// Carries out a command that changes users and roles. An error changes nothing.
     ///
@@ -52,7 +53,7 @@ extension AuthState {
             set(user)
         case .roleAdd:
             if request.name.isEmpty { throw .roleNameEmpty }
-            if request.name.text.utf8.count > Self.maximumNameBytes { throw .nameTooLong }
+            if request.name.text.utf8.count > Self.maxNameBytes { throw .nameTooLong }
             if roles[request.name] != nil { throw .roleExists }
             set(AuthRole(name: request.name))
         case .roleDelete:
@@ -80,11 +81,12 @@ extension AuthState {
 
     private mutating func addUser(_ request: AuthRequest) throws(ApplyError) {
         if request.name.isEmpty { throw .userNameEmpty }
-        if request.name.text.utf8.count > Self.maximumNameBytes { throw .nameTooLong }
+        if request.name.text.utf8.count > Self.maxNameBytes { throw .nameTooLong }
         if users[request.name] != nil { throw .userExists }
         if request.passwordHash.isEmpty != request.hasNoPassword { throw .malformed }
         var user = AuthUser(name: request.name, passwordHash: request.passwordHash)
-        (user.createdAt, user.sessionsSince) = (revision + 1, revision + 1)
+        user.createdAt = revision + 1
+        user.sessionsSince = revision + 1
         set(user)
     }
 
@@ -114,18 +116,18 @@ extension AuthState {
     ///
     /// - Returns: the user and the token.
     func authenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> (user: AuthName, token: String) {
-        let request = try AuthRequest(.authenticate, body)
+        let request: Format_Authenticate = try decodeProto(body)
         if !isEnabled { throw .authNotEnabled }
-        guard let user = users[request.name], user.hasPassword else { throw .authenticationFailed }
+        guard let user = users[AuthName(request.name)], user.hasPassword else { throw .authenticationFailed }
         if request.checkedAt < user.sessionsSince { throw .authRevisionOld }
         if request.token.isEmpty { throw .malformed }
         return (user.name, request.token)
     }
 }
 
-/// The fields of all messages about users and roles. `Command` lists their numbers.
+/// The fields of all commands about users and roles.
 private struct AuthRequest {
-    /// The user, or the role if the message is about a role.
+    /// The user, or the role if the command is about a role.
     var name: AuthName = ""
     /// The role to grant or revoke.
     var role: AuthName = ""
@@ -134,27 +136,39 @@ private struct AuthRequest {
     var permission: AuthPermission?
     var key: [UInt8] = []
     var rangeEnd: [UInt8] = []
-    var token = ""
-    var checkedAt: UInt64 = 0
 
     init(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) {
-        try readFields(body) { (reader, tag) throws(DecodeError) in
-            switch (kind, tag.field) {
-            case (_, 1): name = AuthName(try reader.text(tag))
-            case (.userGrantRole, 2), (.userRevokeRole, 2): role = AuthName(try reader.text(tag))
-            case (.userAdd, 3):
-                guard let options = try? NumberFields(try reader.slice(tag)) else { throw .truncated }
-                hasNoPassword = options[1] != 0
-            case (.userAdd, 4), (.userChangePassword, 3): passwordHash = try reader.text(tag)
-            case (.roleGrantPermission, 2):
-                guard let permission = try? AuthPermission(try reader.slice(tag)) else { throw .truncated }
-                self.permission = permission
-            case (.roleRevokePermission, 2): key = try reader.slice(tag).array
-            case (.roleRevokePermission, 3): rangeEnd = try reader.slice(tag).array
-            case (.authenticate, 3): token = try reader.text(tag)
-            case (.authenticate, 4): checkedAt = try reader.uint64(tag)
-            default: try reader.skip(tag)
-            }
+        switch kind {
+        case .userAdd:
+            let request: Etcdserverpb_AuthUserAddRequest = try decodeProto(body)
+            name = AuthName(request.name)
+            passwordHash = request.hashedPassword
+            hasNoPassword = request.options.noPassword
+        case .userDelete: name = AuthName((try decodeProto(body) as Etcdserverpb_AuthUserDeleteRequest).name)
+        case .userChangePassword:
+            let request: Etcdserverpb_AuthUserChangePasswordRequest = try decodeProto(body)
+            name = AuthName(request.name)
+            passwordHash = request.hashedPassword
+        case .userGrantRole:
+            let request: Etcdserverpb_AuthUserGrantRoleRequest = try decodeProto(body)
+            name = AuthName(request.user)
+            role = AuthName(request.role)
+        case .userRevokeRole:
+            let request: Etcdserverpb_AuthUserRevokeRoleRequest = try decodeProto(body)
+            name = AuthName(request.name)
+            role = AuthName(request.role)
+        case .roleAdd: name = AuthName((try decodeProto(body) as Etcdserverpb_AuthRoleAddRequest).name)
+        case .roleDelete: name = AuthName((try decodeProto(body) as Etcdserverpb_AuthRoleDeleteRequest).role)
+        case .roleGrantPermission:
+            let request: Etcdserverpb_AuthRoleGrantPermissionRequest = try decodeProto(body)
+            name = AuthName(request.name)
+            if request.hasPerm { permission = try AuthPermission(proto: request.perm) }
+        case .roleRevokePermission:
+            let request: Etcdserverpb_AuthRoleRevokePermissionRequest = try decodeProto(body)
+            name = AuthName(request.role)
+            key = Array(request.key)
+            rangeEnd = Array(request.rangeEnd)
+        default: break
         }
     }
 }

@@ -1,4 +1,6 @@
+import MoonraftFormats
 import MoonraftKVCodec
+import MoonraftWire
 
 // Builds the commands for users and roles. `caller` is nil while authentication is off.
 extension Command {
@@ -12,74 +14,83 @@ extension Command {
 
     /// - Parameter passwordHash: a bcrypt hash; empty for a user without a password.
     package static func userAdd(_ name: String, passwordHash: String, caller: Caller? = nil) -> [UInt8] {
-        build(.userAdd, .client, caller) { writer in
-            writer.string(1, name)
-            if passwordHash.isEmpty { writer.nested(3) { $0.bool(1, true) } }
-            writer.string(4, passwordHash)
+        let request = Etcdserverpb_AuthUserAddRequest.with {
+            $0.name = name
+            $0.hashedPassword = passwordHash
+            if passwordHash.isEmpty { $0.options.noPassword = true }
         }
+        return encode(kind: .userAdd, body: request.encoded, caller: caller)
     }
 
     package static func userDelete(_ name: String, caller: Caller? = nil) -> [UInt8] {
-        build(.userDelete, .client, caller) { $0.string(1, name) }
+        encode(
+            kind: .userDelete, body: Etcdserverpb_AuthUserDeleteRequest.with { $0.name = name }.encoded, caller: caller)
     }
 
     /// A user without a password stays without one.
     package static func userChangePassword(_ name: String, passwordHash: String, caller: Caller? = nil) -> [UInt8] {
-        build(.userChangePassword, .client, caller) { writer in
-            writer.string(1, name)
-            writer.string(3, passwordHash)
+        let request = Etcdserverpb_AuthUserChangePasswordRequest.with {
+            $0.name = name
+            $0.hashedPassword = passwordHash
         }
+        return encode(kind: .userChangePassword, body: request.encoded, caller: caller)
     }
 
     package static func userGrantRole(_ role: String, to user: String, caller: Caller? = nil) -> [UInt8] {
-        build(.userGrantRole, .client, caller) { writer in
-            writer.string(1, user)
-            writer.string(2, role)
+        let request = Etcdserverpb_AuthUserGrantRoleRequest.with {
+            $0.user = user
+            $0.role = role
         }
+        return encode(kind: .userGrantRole, body: request.encoded, caller: caller)
     }
 
     package static func userRevokeRole(_ role: String, from user: String, caller: Caller? = nil) -> [UInt8] {
-        build(.userRevokeRole, .client, caller) { writer in
-            writer.string(1, user)
-            writer.string(2, role)
+        let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
+            $0.name = user
+            $0.role = role
         }
+        return encode(kind: .userRevokeRole, body: request.encoded, caller: caller)
     }
 
     package static func roleAdd(_ name: String, caller: Caller? = nil) -> [UInt8] {
-        build(.roleAdd, .client, caller) { $0.string(1, name) }
+        encode(kind: .roleAdd, body: Etcdserverpb_AuthRoleAddRequest.with { $0.name = name }.encoded, caller: caller)
     }
 
     package static func roleDelete(_ name: String, caller: Caller? = nil) -> [UInt8] {
-        build(.roleDelete, .client, caller) { $0.string(1, name) }
+        encode(
+            kind: .roleDelete, body: Etcdserverpb_AuthRoleDeleteRequest.with { $0.role = name }.encoded, caller: caller)
     }
 
     package static func roleGrantPermission(
         _ permission: AuthPermission, to role: String, caller: Caller? = nil
     ) -> [UInt8] {
-        build(.roleGrantPermission, .client, caller) { writer in
-            writer.string(1, role)
-            writer.nested(2) { permission.encode(into: &$0) }
+        let request = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
+            $0.name = role
+            $0.perm = permission.proto
         }
+        return encode(kind: .roleGrantPermission, body: request.encoded, caller: caller)
     }
 
     package static func roleRevokePermission(
         key: [UInt8], rangeEnd: [UInt8] = [], from role: String, caller: Caller? = nil
     ) -> [UInt8] {
-        build(.roleRevokePermission, .client, caller) { writer in
-            writer.string(1, role)
-            writer.data(2, key)
-            writer.data(3, rangeEnd)
+        let request = Etcdserverpb_AuthRoleRevokePermissionRequest.with {
+            $0.role = role
+            $0.key = .init(key)
+            $0.rangeEnd = .init(rangeEnd)
         }
+        return encode(kind: .roleRevokePermission, body: request.encoded, caller: caller)
     }
 
     /// Gives a user a token that all members accept. The password must have been checked against the users of auth
     /// revision `revision`. If the sessions of this user have ended since, the command is rejected with `authRevisionOld`, and
     /// the password must be checked again.
     package static func authenticate(_ user: String, token: String, revision: UInt64) -> [UInt8] {
-        build(.authenticate, .client) { writer in
-            writer.string(1, user)
-            writer.string(3, token)
-            writer.uint64(4, revision)
+        let request = Format_Authenticate.with {
+            $0.name = user
+            $0.token = token
+            $0.checkedAt = revision
         }
+        return encode(kind: .authenticate, body: request.encoded)
     }
 }

@@ -2,6 +2,7 @@
 // again if users or roles have changed since.
 
 import MoonraftKVCodec
+import MoonraftWire
 
 /// The permissions of a user: the union of all roles.
 package struct UserPermissions: Sendable, Equatable {
@@ -41,7 +42,9 @@ package struct UserPermissions: Sendable, Equatable {
         switch kind.requiredPermission {
         case .none, .anyUser, .lease: return
         case .root: throw .permissionDenied
-        case .alarm: if try NumberFields(body)[1] != AlarmAction.get.rawValue { throw .permissionDenied }
+        case .alarm:
+            let request: Etcdserverpb_AlarmRequest = try decodeProto(body)
+            if request.action != .get { throw .permissionDenied }
         case .keys:
             switch kind {
             case .put: try check(try decode(body, as: PutRequestView.init))
@@ -124,7 +127,7 @@ extension Command.Kind {
         case .alarm: .alarm
         case .compact, .memberURLs, .importData: .root
         // Only members propose these, with origin `core`.
-        case .leaseCheckpoint, .memberUpdate, .clusterVersion, .beginHistory: .root
+        case .leaseCheckpoint, .memberUpdate, .clusterVersion, .beginHistory, .raiseFeatureLevel: .root
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
             .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
             .root

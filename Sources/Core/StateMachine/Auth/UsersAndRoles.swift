@@ -1,9 +1,13 @@
-// Users and roles, and their encodings in the backend and in commands. The messages are etcd's (api/authpb/auth.proto).
+// Users and roles, and their encodings in the backend and in commands.
+//
+// The encoders are written by hand, because members compare a hash of their bytes (StateHash.swift), and a library does not
+// promise the same bytes in every version.
 
+import MoonraftFormats
 import MoonraftKVCodec
+import MoonraftWire
 
-/// authpb.User {1 name, 2 password, 3 roles*, 4 options {1 no_password}}, and our own fields: 5
-/// `sessionsSince`, 6 its distance from `createdAt`.
+/// A user. It is stored as a `User` of proto/formats/state.proto.
 package struct AuthUser: Hashable, Sendable {
     package var name: AuthName
     /// The bcrypt hash as text; empty for a user who cannot log in with a password.
@@ -27,19 +31,10 @@ package struct AuthUser: Hashable, Sendable {
 
     /// - Throws: `malformed` also for text that is not UTF-8.
     package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init(name: "")
-        var distance: UInt64 = 0
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: name = AuthName(try reader.text(tag))
-            case 2: passwordHash = try reader.text(tag)
-            case 3: roles.append(AuthName(try reader.text(tag)))
-            case 5: sessionsSince = try reader.uint64(tag)
-            case 6: distance = try reader.uint64(tag)
-            default: try reader.skip(tag)
-            }
-        }
-        createdAt = sessionsSince - min(distance, sessionsSince)
+        let user: Format_User = try decodeProto(bytes)
+        self.init(name: AuthName(user.name), passwordHash: user.password, roles: user.roles.map { AuthName($0) })
+        sessionsSince = user.sessionsSince
+        createdAt = sessionsSince - min(user.createdBefore, sessionsSince)
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -52,7 +47,7 @@ package struct AuthUser: Hashable, Sendable {
     }
 }
 
-/// authpb.Role {1 name, 2 keyPermission*}.
+/// A role. It is stored as an authpb.Role.
 package struct AuthRole: Hashable, Sendable {
     /// The role that allows everything, and the user who must have it while authentication is on.
     package static let root: AuthName = "root"
@@ -68,16 +63,9 @@ package struct AuthRole: Hashable, Sendable {
 
     /// - Throws: `malformed` also for text that is not UTF-8.
     package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init(name: "")
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: name = AuthName(try reader.text(tag))
-            case 2:
-                guard let permission = try? AuthPermission(try reader.slice(tag)) else { throw .truncated }
-                permissions.append(permission)
-            default: try reader.skip(tag)
-            }
-        }
+        let role: Authpb_Role = try decodeProto(bytes)
+        guard let name = String(validating: role.name, as: UTF8.self) else { throw .malformed }
+        self.init(name: AuthName(name), permissions: try role.keyPermission.map(AuthPermission.init(proto:)))
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -86,8 +74,8 @@ package struct AuthRole: Hashable, Sendable {
     }
 }
 
-/// authpb.Permission {1 permType, 2 key, 3 range_end}. The range has the form of a request's range.
-package struct AuthPermission: Hashable, Sendable {
+/// A permission. The range has the form of a request's range.
+package struct AuthPermission: Hashable, Sendable, ProtobufRepresentable {
     /// The numbers are etcd's.
     package enum Kind: Int32, CaseIterable, Sendable {
         case read = 0
@@ -105,20 +93,18 @@ package struct AuthPermission: Hashable, Sendable {
         self.rangeEnd = rangeEnd
     }
 
-    /// - Throws: `malformed` also for an unknown type.
-    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init(.read, key: [])
-        var number: Int32 = 0
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: number = try reader.int32(tag)
-            case 2: key = try reader.slice(tag).array
-            case 3: rangeEnd = try reader.slice(tag).array
-            default: try reader.skip(tag)
-            }
+    /// - Throws: `malformed` for an unknown type.
+    package init(proto: Authpb_Permission) throws(ApplyError) {
+        guard let kind = Kind(rawValue: Int32(truncatingIfNeeded: proto.permType.rawValue)) else { throw .malformed }
+        self.init(kind, key: Array(proto.key), rangeEnd: Array(proto.rangeEnd))
+    }
+
+    package var proto: Authpb_Permission {
+        .with {
+            $0.permType = .init(rawValue: Int(kind.rawValue)) ?? .read
+            $0.key = .init(key)
+            $0.rangeEnd = .init(rangeEnd)
         }
-        guard let kind = Kind(rawValue: number) else { throw .malformed }
-        self.kind = kind
     }
 
     package func encode(into writer: inout ByteWriter) {

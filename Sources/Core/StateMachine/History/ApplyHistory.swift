@@ -1,8 +1,9 @@
 // What the state machine records about its own past.
 
 import CMoonraftSupport
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftMVCC
+import MoonraftWire
 
 extension StateMachine {
     /// Nil while this member has no state. The replica adds the end of the log.
@@ -27,17 +28,15 @@ extension StateMachine {
                 index: index, term: term, previousTerm: appliedTerm, checksum: checksum, stateHash: runningHash))
     }
 
-    /// Applies {1 id, 2 time}. Each leader may propose one, and only the first has an effect.
+    /// Each leader may propose one, and only the first has an effect.
     func applyBeginHistory(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
-        let fields = try NumberFields(body)
-        let time = UInt64(bitPattern: fields[2])
-        newestCommand = max(newestCommand, Command.Kind.beginHistory.rawValue)
+        let request: Format_BeginHistory = try decodeProto(body)
         guard history.isPending else { return ApplyResult(revision: store.currentRevision) }
         defer { history.firstRevision = store.currentRevision }
-        history.assign(id: UInt64(bitPattern: fields[1]), time: time)
+        history.assign(id: request.id, time: request.time)
         guard history.owesRevision else { return ApplyResult(revision: store.currentRevision) }
         history.owesRevision = false
-        let revision = RestoredRevision.after(store.currentRevision, at: time)
+        let revision = RestoredRevision.after(store.currentRevision, at: request.time)
         store.adoptRevision(revision)
         do throws(MVCCError) {
             try store.compact(to: revision)
@@ -53,10 +52,11 @@ extension Command {
     ///   - id: a random number.
     ///   - time: microseconds since 1970.
     package static func beginHistory(id: UInt64, time: UInt64) -> [UInt8] {
-        var body = ByteWriter(capacity: 24)
-        body.uint64(1, id)
-        body.uint64(2, time)
-        return encode(kind: .beginHistory, origin: .core, body: body.bytes)
+        let request = Format_BeginHistory.with {
+            $0.id = id
+            $0.time = time
+        }
+        return encode(kind: .beginHistory, origin: .core, body: request.encoded)
     }
 }
 

@@ -3,11 +3,8 @@
 // etcd's cluster id cannot serve: it follows from flags, so two bootstraps share it, and a forced new cluster keeps it.
 // The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
 // history begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
-//
-// Stored as a protobuf message: {1 id, 2 cause, 3 beganAt, 4 ancestors*, 5 forkIndex, 6 owesRevision,
-// 7 firstRevision, 8 parentMembers*}.
 
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// Says which history a copy of the data belongs to, and where that history comes from.
 package struct HistoryIdentity: Equatable, Sendable {
@@ -95,44 +92,31 @@ package struct HistoryIdentity: Equatable, Sendable {
     }
 }
 
-extension HistoryIdentity {
-    var stored: [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.uint64(1, id)
-        writer.uint64(2, UInt64(cause.rawValue))
-        writer.uint64(3, beganAt)
-        // A nested message, because the writer leaves a plain 0 out.
-        for ancestor in ancestors { writer.nested(4) { $0.uint64(1, ancestor) } }
-        writer.uint64(5, forkIndex)
-        writer.bool(6, owesRevision)
-        writer.int64(7, firstRevision)
-        for member in parentMembers { writer.uint64(8, member) }
-        return writer.bytes
+extension HistoryIdentity: ProtobufRepresentable {
+    package init(proto: Format_HistoryIdentity) throws(ApplyError) {
+        guard proto.ancestors.count <= Self.maxAncestors, proto.parentMembers.count <= Self.maxAncestors else {
+            throw .malformed
+        }
+        id = proto.id
+        cause = Cause(rawValue: UInt8(clamping: proto.cause)) ?? .unknown
+        beganAt = proto.beganAt
+        ancestors = proto.ancestors.map(\.id)
+        forkIndex = proto.forkIndex
+        owesRevision = proto.owesRevision
+        firstRevision = proto.firstRevision
+        parentMembers = proto.parentMembers
     }
 
-    /// Nil if the bytes are malformed.
-    init?(stored bytes: UnsafeRawBufferPointer) {
-        var reader = ProtoReader(bytes)
-        do {
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: id = try reader.uint64(tag)
-                case 2: cause = Cause(rawValue: UInt8(clamping: try reader.uint64(tag))) ?? .unknown
-                case 3: beganAt = try reader.uint64(tag)
-                case 4:
-                    guard ancestors.count < Self.maxAncestors else { return nil }
-                    ancestors.append(UInt64(bitPattern: try NumberFields(try reader.slice(tag))[1]))
-                case 5: forkIndex = try reader.uint64(tag)
-                case 6: owesRevision = try reader.bool(tag)
-                case 7: firstRevision = try reader.int64(tag)
-                case 8:
-                    guard parentMembers.count < Self.maxAncestors else { return nil }
-                    parentMembers.append(try reader.uint64(tag))
-                default: try reader.skip(tag)
-                }
-            }
-        } catch {
-            return nil
+    package var proto: Format_HistoryIdentity {
+        .with {
+            $0.id = id
+            $0.cause = UInt32(cause.rawValue)
+            $0.beganAt = beganAt
+            $0.ancestors = ancestors.map { id in .with { $0.id = id } }
+            $0.forkIndex = forkIndex
+            $0.owesRevision = owesRevision
+            $0.firstRevision = firstRevision
+            $0.parentMembers = parentMembers
         }
     }
 }

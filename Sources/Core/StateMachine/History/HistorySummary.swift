@@ -1,9 +1,6 @@
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// What a copy of the data shows about its past. Members compare these before they exchange anything else.
-///
-/// Encoded as a protobuf message: {1 identity, 2 term starts, 3 appliedIndex, 4 appliedTerm, 5 revision,
-/// 6 stateHash, 7 lastIndex, 8 lastTerm}.
 package struct HistorySummary: Equatable, Sendable {
     package var identity = HistoryIdentity()
     package var termStarts = TermStarts()
@@ -86,43 +83,28 @@ package struct HistorySummary: Equatable, Sendable {
     }
 }
 
-extension HistorySummary {
-    package var encoded: [UInt8] {
-        var writer = ByteWriter(capacity: 256)
-        writer.message(1, identity.stored)
-        writer.message(2, termStarts.stored)
-        writer.uint64(3, appliedIndex)
-        writer.uint64(4, appliedTerm)
-        writer.int64(5, revision)
-        writer.uint64(6, UInt64(stateHash))
-        writer.uint64(7, lastIndex)
-        writer.uint64(8, lastTerm)
-        return writer.bytes
+extension HistorySummary: ProtobufRepresentable {
+    package init(proto: Format_HistorySummary) throws(ApplyError) {
+        identity = try HistoryIdentity(proto: proto.identity)
+        termStarts = TermStarts(proto: proto.termStarts)
+        appliedIndex = proto.appliedIndex
+        appliedTerm = proto.appliedTerm
+        revision = proto.revision
+        stateHash = proto.stateHash
+        lastIndex = proto.lastIndex
+        lastTerm = proto.lastTerm
     }
 
-    /// Nil if the bytes are malformed.
-    package init?(decoding bytes: UnsafeRawBufferPointer) {
-        var reader = ProtoReader(bytes)
-        do {
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1:
-                    guard let decoded = HistoryIdentity(stored: try reader.slice(tag)) else { return nil }
-                    identity = decoded
-                case 2:
-                    guard let decoded = TermStarts(stored: try reader.slice(tag)) else { return nil }
-                    termStarts = decoded
-                case 3: appliedIndex = try reader.uint64(tag)
-                case 4: appliedTerm = try reader.uint64(tag)
-                case 5: revision = try reader.int64(tag)
-                case 6: stateHash = UInt32(truncatingIfNeeded: try reader.uint64(tag))
-                case 7: lastIndex = try reader.uint64(tag)
-                case 8: lastTerm = try reader.uint64(tag)
-                default: try reader.skip(tag)
-                }
-            }
-        } catch {
-            return nil
+    package var proto: Format_HistorySummary {
+        .with {
+            $0.identity = identity.proto
+            $0.termStarts = termStarts.proto
+            $0.appliedIndex = appliedIndex
+            $0.appliedTerm = appliedTerm
+            $0.revision = revision
+            $0.stateHash = stateHash
+            $0.lastIndex = lastIndex
+            $0.lastTerm = lastTerm
         }
     }
 }

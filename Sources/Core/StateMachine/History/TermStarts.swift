@@ -4,10 +4,8 @@
 // Suppose A has applied entry 60 of term 2, and B says that term 3 begins at entry 11. Terms never decrease along a log,
 // so these are two logs: a majority has forgotten A's entries. Such a majority can also elect a second leader for
 // term 2. The checksums then differ, because each leader begins its term with an entry that holds a random number.
-//
-// Stored as a protobuf message: {1 starts* {1 index, 2 term, 3 previousTerm, 4 checksum, 5 stateHash}}.
 
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// The first applied entries of the latest terms. Any of them may be missing; each one is a fact by itself.
 package struct TermStarts: Equatable, Sendable {
@@ -60,51 +58,27 @@ package struct TermStarts: Equatable, Sendable {
     }
 }
 
-extension TermStarts {
-    var stored: [UInt8] {
-        var writer = ByteWriter(capacity: 20 * starts.count)
+extension TermStarts: ProtobufRepresentable {
+    package init(proto: Format_TermStarts) {
+        starts = proto.starts.suffix(Self.maxCount).map {
+            Start(
+                index: $0.index, term: $0.term, previousTerm: $0.previousTerm, checksum: $0.checksum,
+                stateHash: $0.stateHash)
+        }
+    }
+
+    package var proto: Format_TermStarts {
+        var message = Format_TermStarts()
         for start in starts {
-            writer.nested(1) {
-                $0.uint64(1, start.index)
-                $0.uint64(2, start.term)
-                $0.uint64(3, start.previousTerm)
-                $0.uint64(4, UInt64(start.checksum))
-                $0.uint64(5, UInt64(start.stateHash))
-            }
+            message.starts.append(
+                .with {
+                    $0.index = start.index
+                    $0.term = start.term
+                    $0.previousTerm = start.previousTerm
+                    $0.checksum = start.checksum
+                    $0.stateHash = start.stateHash
+                })
         }
-        return writer.bytes
-    }
-
-    /// Nil if the bytes are malformed.
-    init?(stored bytes: UnsafeRawBufferPointer) {
-        var reader = ProtoReader(bytes)
-        do {
-            while let tag = try reader.next() {
-                guard tag.field == 1 else {
-                    try reader.skip(tag)
-                    continue
-                }
-                append(try Start(try reader.slice(tag)))
-            }
-        } catch {
-            return nil
-        }
-    }
-}
-
-extension TermStarts.Start {
-    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        self.init(index: 0, term: 0, previousTerm: 0, checksum: 0)
-        var reader = ProtoReader(bytes)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: index = try reader.uint64(tag)
-            case 2: term = try reader.uint64(tag)
-            case 3: previousTerm = try reader.uint64(tag)
-            case 4: checksum = UInt32(truncatingIfNeeded: try reader.uint64(tag))
-            case 5: stateHash = UInt32(truncatingIfNeeded: try reader.uint64(tag))
-            default: try reader.skip(tag)
-            }
-        }
+        return message
     }
 }

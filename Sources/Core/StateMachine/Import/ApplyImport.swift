@@ -3,8 +3,10 @@
 // `moonctl migrate` sends the steps: users and roles come before the records, and from then on only a user with role
 // root can send more.
 
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftWire
 
 extension StateMachine {
     private var isEmpty: Bool {
@@ -43,14 +45,14 @@ extension StateMachine {
 
     /// The position, for the sender.
     private func importResult(_ effect: ApplyEffect = .none) -> ApplyResult {
-        var response = ByteWriter(capacity: 32)
+        var position = Format_ImportPosition()
         if let importing {
-            response.int64(2, importing.last.main)
-            response.int64(3, importing.last.sub)
-            response.uint64(4, importing.source)
-            response.int64(5, Int64(store.liveKeyCount))
+            position.main = importing.last.main
+            position.sub = importing.last.sub
+            position.source = importing.source
+            position.keyCount = Int64(store.liveKeyCount)
         }
-        return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)
+        return ApplyResult(revision: store.currentRevision, body: position.encoded, effect: effect)
     }
 
     private func begin(_ step: ImportStep) throws(ApplyError) {
@@ -62,7 +64,6 @@ extension StateMachine {
             return
         }
         guard isEmpty else { throw step.source == importedFrom ? .importOver : .notEmpty }
-        newestCommand = max(newestCommand, Command.Kind.importData.rawValue)
         importing = ImportState(source: step.source, run: step.run, last: Revision(main: 1, sub: 0))
         store.seal(true)
     }
@@ -124,24 +125,20 @@ extension StateMachine {
         for lease in leases { lessor.adopt(lease) }
     }
 
-    private func take(_ account: UnsafeRawBufferPointer, _ accounts: inout AuthState) throws(ApplyError) {
-        var parts = [UnsafeRawBufferPointer](repeating: .init(start: nil, count: 0), count: 3)
-        try readFields(account) { (reader, tag) throws(DecodeError) in
-            if (1...3).contains(tag.field) {
-                parts[Int(tag.field) - 1] = try reader.slice(tag)
-            } else {
-                try reader.skip(tag)
+    private func take(_ bytes: UnsafeRawBufferPointer, _ accounts: inout AuthState) throws(ApplyError) {
+        let account: Format_ImportStep.Account = try decodeProto(bytes)
+        switch StateBucket(rawValue: String(decoding: account.bucket, as: UTF8.self)) {
+        case .auth:
+            let isSound = account.key.withUnsafeBytes { key in account.value.withUnsafeBytes { accounts.read(key, $0) }
             }
-        }
-        switch StateBucket(rawValue: String(decoding: parts[0], as: UTF8.self)) {
-        case .auth: guard accounts.read(parts[1], parts[2]) else { throw .malformed }
+            guard isSound else { throw .malformed }
         case .authRoles:
-            var role = try AuthRole(parts[2])
+            guard var role = account.value.withUnsafeBytes({ try? AuthRole($0) }) else { throw .malformed }
             try checkImported(role.name)
             role.adaptFromEtcd()
             accounts.set(role)
         case .authUsers:
-            var user = try AuthUser(parts[2])
+            guard var user = account.value.withUnsafeBytes({ try? AuthUser($0) }) else { throw .malformed }
             try checkImported(user.name)
             user.roles = Set(user.roles).sorted()
             accounts.set(user)
@@ -152,7 +149,7 @@ extension StateMachine {
     /// etcd allows longer names than the backend accepts as keys.
     private func checkImported(_ name: AuthName) throws(ApplyError) {
         if name.isEmpty { throw .malformed }
-        if name.text.utf8.count > AuthState.maximumNameBytes { throw .nameTooLong }
+        if name.text.utf8.count > AuthState.maxNameBytes { throw .nameTooLong }
     }
 
     /// From here on the cluster serves clients.

@@ -1,21 +1,8 @@
-// One step of a migration from etcd: the body of command 30, and of the call with which `moonctl migrate` submits it.
+// One step of a migration from etcd: the message `ImportStep` of proto/formats/state.proto.
 //
-//   1 action      0 ask, 1 begin, 2 records, 3 accounts, 4 leases, 5 compact, 6 finish
-//   2 source      the id of the cluster that the data comes from
-//   11 run        a random number; `begin` makes it the only one whose steps count
-//   3 records*    {1 key in etcd's bucket "key", 2 value there}, ascending
-//   4 leases*     leasepb.Lease
-//   5 accounts*   {1 bucket, 2 key, 3 value} of etcd's buckets auth, authUsers, authRoles
-//   6 main, 7 sub of the record that must be the newest before these records
-//   8 revision    the revision of etcd after these records, or that of the compaction
-//   9 isFirst     of several steps with accounts or leases; it removes those that came earlier
-//   10 enablesAuth  with the last accounts: authentication is on in etcd
-//
-// A step can be sent again when its response was lost: records that have arrived are skipped.
-//
-// The response: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is in
-// progress.
+// Every record of the database passes through these steps, so they are decoded in place, without a copy.
 
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftMVCC
 
@@ -74,16 +61,18 @@ package struct ImportStep {
         self.action = action
     }
 
-    /// The fields without the lists, which the sender appends.
-    package func encode(into writer: inout ByteWriter) {
-        writer.uint64(1, action.rawValue)
-        writer.uint64(2, source)
-        writer.int64(6, previous.main)
-        writer.int64(7, previous.sub)
-        writer.int64(8, revision)
-        writer.bool(9, isFirst)
-        writer.bool(10, enablesAuth)
-        writer.uint64(11, run)
+    /// The fields without the lists, which the sender adds.
+    package var proto: Format_ImportStep {
+        .with {
+            $0.action = .init(rawValue: Int(action.rawValue)) ?? .ask
+            $0.source = source
+            $0.previousMain = previous.main
+            $0.previousSub = previous.sub
+            $0.revision = revision
+            $0.isFirst = isFirst
+            $0.enablesAuth = enablesAuth
+            $0.run = run
+        }
     }
 }
 

@@ -1,10 +1,10 @@
 // What the cluster stores about its plugins, and the encodings in the backend and in commands. The messages are those of
 // proto/plugins.proto.
 
-import MoonraftKVCodec
+import MoonraftWire
 
-/// A package that a set of plugins uses: moonraftpb.PluginPackage {1 name, 2 version, 3 digest, 4 shadow}.
-package struct PluginPackageRecord: Hashable, Sendable {
+/// A package that a set of plugins uses.
+package struct PluginPackageRecord: Hashable, Sendable, ProtobufRepresentable {
     package var name: String
     package var version: String
     package var digest: String
@@ -18,30 +18,22 @@ package struct PluginPackageRecord: Hashable, Sendable {
         self.shadow = shadow
     }
 
-    /// - Throws: `malformed`.
-    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init(name: "", version: "", digest: "")
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: name = try reader.text(tag)
-            case 2: version = try reader.text(tag)
-            case 3: digest = try reader.text(tag)
-            case 4: shadow = try reader.text(tag)
-            default: try reader.skip(tag)
-            }
-        }
+    package init(proto: Moonraftpb_PluginPackage) {
+        self.init(name: proto.name, version: proto.version, digest: proto.digest, shadow: proto.shadow)
     }
 
-    func encode(into writer: inout ByteWriter) {
-        writer.string(1, name)
-        writer.string(2, version)
-        writer.string(3, digest)
-        writer.string(4, shadow)
+    package var proto: Moonraftpb_PluginPackage {
+        .with {
+            $0.name = name
+            $0.version = version
+            $0.digest = digest
+            $0.shadow = shadow
+        }
     }
 }
 
-/// Bindings with their packages: moonraftpb.PluginSet {1 number, 2 bindings, 3 packages*, 4 created, 5 author, 6 message}.
-package struct PluginSetRecord: Hashable, Sendable {
+/// Bindings with their packages.
+package struct PluginSetRecord: Hashable, Sendable, ProtobufRepresentable {
     /// Numbers ascend from 1. 0 stands for the set without plugins.
     package internal(set) var number: UInt64 = 0
     /// `[[plugin]]` tables as in a configuration file.
@@ -54,9 +46,6 @@ package struct PluginSetRecord: Hashable, Sendable {
     /// Why the set was pushed.
     package var message: String
 
-    /// Whether the set has fields that a member drops unless it knows `Command.Kind.pluginSetDetails`.
-    package var hasDetails: Bool { !author.isEmpty || !message.isEmpty || packages.contains { !$0.shadow.isEmpty } }
-
     package init(
         bindings: String = "", packages: [PluginPackageRecord] = [], created: Int64 = 0, author: String = "",
         message: String = ""
@@ -68,31 +57,22 @@ package struct PluginSetRecord: Hashable, Sendable {
         self.message = message
     }
 
-    /// - Throws: `malformed`.
-    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init()
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: number = try reader.uint64(tag)
-            case 2: bindings = try reader.text(tag)
-            case 3:
-                guard let package = try? PluginPackageRecord(try reader.slice(tag)) else { throw .truncated }
-                packages.append(package)
-            case 4: created = try reader.int64(tag)
-            case 5: author = try reader.text(tag)
-            case 6: message = try reader.text(tag)
-            default: try reader.skip(tag)
-            }
-        }
+    package init(proto: Moonraftpb_PluginSet) {
+        self.init(
+            bindings: proto.bindings, packages: proto.packages.map(PluginPackageRecord.init(proto:)),
+            created: proto.created, author: proto.author, message: proto.message)
+        number = proto.number
     }
 
-    package func encode(into writer: inout ByteWriter) {
-        writer.uint64(1, number)
-        writer.string(2, bindings)
-        for package in packages { writer.nested(3) { package.encode(into: &$0) } }
-        writer.int64(4, created)
-        writer.string(5, author)
-        writer.string(6, message)
+    package var proto: Moonraftpb_PluginSet {
+        .with {
+            $0.number = number
+            $0.bindings = bindings
+            $0.packages = packages.map(\.proto)
+            $0.created = created
+            $0.author = author
+            $0.message = message
+        }
     }
 }
 
@@ -110,9 +90,8 @@ package struct StoredPackage: Sendable {
     package var bytes: [UInt8]? { isComplete ? chunks.flatMap { $0 ?? [] } : nil }
 }
 
-/// An attempt to activate a set: moonraftpb.PluginActivation {1 id, 2 set, 3 rollback, 4 agreed*, 5 member, 6 reason, 7
-/// revision}.
-package struct PluginActivation: Hashable, Sendable {
+/// An attempt to activate a set.
+package struct PluginActivation: Hashable, Sendable, ProtobufRepresentable {
     /// Ids ascend from 1.
     package internal(set) var id: UInt64
     package internal(set) var set: UInt64
@@ -132,31 +111,23 @@ package struct PluginActivation: Hashable, Sendable {
         self.isRollback = isRollback
     }
 
-    /// - Throws: `malformed`.
-    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        self.init(id: 0, set: 0)
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: id = try reader.uint64(tag)
-            case 2: set = try reader.uint64(tag)
-            case 3: isRollback = try reader.bool(tag)
-            // One number for each field, never packed.
-            case 4: agreed.append(try reader.uint64(tag))
-            case 5: member = try reader.uint64(tag)
-            case 6: reason = try reader.text(tag)
-            case 7: revision = try reader.int64(tag)
-            default: try reader.skip(tag)
-            }
-        }
+    package init(proto: Moonraftpb_PluginActivation) {
+        self.init(id: proto.id, set: proto.set, isRollback: proto.rollback)
+        agreed = proto.agreed
+        member = proto.member
+        reason = proto.reason
+        revision = proto.revision
     }
 
-    package func encode(into writer: inout ByteWriter) {
-        writer.uint64(1, id)
-        writer.uint64(2, set)
-        writer.bool(3, isRollback)
-        for id in agreed { writer.uint64(4, id) }
-        writer.uint64(5, member)
-        writer.string(6, reason)
-        writer.int64(7, revision)
+    package var proto: Moonraftpb_PluginActivation {
+        .with {
+            $0.id = id
+            $0.set = set
+            $0.rollback = isRollback
+            $0.agreed = agreed
+            $0.member = member
+            $0.reason = reason
+            $0.revision = revision
+        }
     }
 }

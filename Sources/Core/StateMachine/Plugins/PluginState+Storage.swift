@@ -1,11 +1,12 @@
 // The cluster's plugins in the backend. Bucket `plugins`:
 //
 //   key                        value
-//   numbers                    `PluginState.encodeNumbers`
+//   numbers                    PluginNumbers of proto/formats/state.proto
 //   set/NUMBER                 moonraftpb.PluginSet; 16 hexadecimal digits
-//   chunk/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
+//   piece/DIGEST/INDEX/COUNT   PluginChunk; two hexadecimal digits each
 
-import MoonraftKVCodec
+import MoonraftFormats
+import MoonraftWire
 
 extension PluginState {
     private static let numbersKey = "numbers"
@@ -16,13 +17,13 @@ extension PluginState {
     func changes(since old: PluginState) -> [BucketChange] {
         if old.changes == changes { return [] }
         var written: [BucketChange] = []
-        func add(_ key: String, _ write: ((inout ByteWriter) -> Void)?) {
-            let value = write.map { ByteWriter.encode($0) }
+        func add(_ key: String, _ value: [UInt8]?) {
             written.append(BucketChange(bucket: .plugins, key: [UInt8](key.utf8), value: value))
         }
-        add(Self.numbersKey, encodeNumbers)
+        add(Self.numbersKey, numbers.encoded)
         for digest in Set(old.packages.keys).union(packages.keys).sorted() {
-            let (was, now) = (old.packages[digest], packages[digest])
+            let was = old.packages[digest]
+            let now = packages[digest]
             // With the same order it is the same upload, to which chunks were added.
             let known = was.map { Self.keys(of: $0, digest) } ?? [:]
             let wanted = now.map { Self.keys(of: $0, digest) } ?? [:]
@@ -32,14 +33,15 @@ extension PluginState {
                     continue
                 }
                 if was?.order == now.order, known[key] != nil { continue }
-                add(key) {
-                    $0.uint64(1, now.order)
-                    $0.data(2, chunk)
+                let stored = Format_PluginChunk.with {
+                    $0.order = now.order
+                    $0.data = .init(chunk)
                 }
+                add(key, stored.encoded)
             }
         }
         for number in Set(old.sets.keys).union(sets.keys).sorted() where old.sets[number] != sets[number] {
-            add(Self.setPrefix + Self.hex(number, 16), sets[number].map { set in { set.encode(into: &$0) } })
+            add(Self.setPrefix + Self.hex(number, 16), sets[number]?.encoded)
         }
         return written
     }
@@ -63,8 +65,10 @@ extension PluginState {
     /// - Returns: false when the pair is malformed.
     mutating func read(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
         let name = String(decoding: key, as: UTF8.self)
-        if name == Self.numbersKey { return (try? restore(value)) != nil }
-        if name.hasPrefix(Self.setPrefix) {
+        if name == Self.numbersKey {
+            guard let numbers = try? Format_PluginNumbers(decoding: value) else { return false }
+            restore(numbers)
+        } else if name.hasPrefix(Self.setPrefix) {
             guard let set = try? PluginSetRecord(value), name == Self.setPrefix + Self.hex(set.number, 16) else {
                 return false
             }
@@ -72,35 +76,26 @@ extension PluginState {
         } else if name.hasPrefix(Self.chunkPrefix) {
             let parts = name.dropFirst(Self.chunkPrefix.count).split(separator: "/")
             guard parts.count == 3, let index = Int(parts[1], radix: 16), let count = Int(parts[2], radix: 16),
-                (1...Self.maximumChunks).contains(count), (0..<count).contains(index)
+                (1...Self.maxChunks).contains(count), (0..<count).contains(index)
             else { return false }
-            var order: UInt64 = 0
-            var data: [UInt8] = []
-            let isSound: Void? = try? readFields(value) { (reader, tag) throws(DecodeError) in
-                switch tag.field {
-                case 1: order = try reader.uint64(tag)
-                case 2: data = try reader.slice(tag).array
-                default: try reader.skip(tag)
-                }
-            }
-            guard isSound != nil else { return false }
+            guard let chunk = try? Format_PluginChunk(decoding: value) else { return false }
             let digest = String(parts[0])
             var package =
-                packages[digest] ?? StoredPackage(chunks: Array(repeating: nil, count: count), order: order)
-            guard package.chunks.count == count, package.order == order else { return false }
-            package.chunks[index] = data
+                packages[digest] ?? StoredPackage(chunks: Array(repeating: nil, count: count), order: chunk.order)
+            guard package.chunks.count == count, package.order == chunk.order else { return false }
+            package.chunks[index] = Array(chunk.data)
             restore(package, digest: digest)
         }
         return true
     }
 
     /// Everything, for the hash of the state.
-    func encode(into writer: inout ByteWriter) {
-        writer.nested(1) { encodeNumbers(into: &$0) }
-        for set in sortedSets { writer.nested(2) { set.encode(into: &$0) } }
-        for digest in packages.keys.sorted() {
-            writer.string(3, digest)
-            for chunk in packages[digest]?.chunks ?? [] { writer.message(4, chunk ?? []) }
+    var hashedBytes: [UInt8] {
+        var bytes = numbers.encoded + sortedSets.flatMap(\.encoded)
+        for (digest, package) in packages.sorted(by: { $0.key < $1.key }) {
+            bytes += digest.utf8
+            for chunk in package.chunks { bytes += chunk.map { [1] + $0 } ?? [0] }
         }
+        return bytes
     }
 }

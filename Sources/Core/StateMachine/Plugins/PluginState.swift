@@ -5,26 +5,26 @@
 // reject it alike, and the member that proposed it evaluates it again.
 
 import DequeModule
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
 package struct PluginState: Sendable {
     // Limits. Replicated: they are constants of the product.
     /// The maximum number of bytes of all packages together.
-    package static let maximumBytes = 32 << 20
+    package static let maxBytes = 32 << 20
     /// The maximum number of bytes in one chunk of a package.
-    package static let maximumChunkBytes = 1 << 20
-    package static let maximumChunks = 64
-    package static let maximumBindingBytes = 256 << 10
-    package static let maximumPackages = 64
-    package static let maximumAuthorBytes = 256
-    package static let maximumMessageBytes = 1024
+    package static let maxChunkBytes = 1 << 20
+    package static let maxChunks = 64
+    package static let maxBindingBytes = 256 << 10
+    package static let maxPackages = 64
+    package static let maxAuthorBytes = 256
+    package static let maxMessageBytes = 1024
     /// Older sets are deleted, except those in use.
-    package static let maximumSets = 20
+    package static let maxSets = 20
     /// How many steps back a rollback can go.
-    package static let maximumHistory = 8
-    static let maximumOutcomes = 8
-    static let maximumReasonBytes = 4096
+    package static let maxHistory = 8
+    static let maxOutcomes = 8
+    static let maxReasonBytes = 4096
 
     package private(set) var sets: [UInt64: PluginSetRecord] = [:]
     /// By digest.
@@ -57,22 +57,22 @@ package struct PluginState: Sendable {
 
     /// Stores a chunk of a package. A chunk that is there already stays as it is.
     mutating func add(chunk data: [UInt8], _ index: Int, of count: Int, digest: String) throws(ApplyError) {
-        guard Self.isDigest(digest), (1...Self.maximumChunks).contains(count), (0..<count).contains(index),
-            (1...Self.maximumChunkBytes).contains(data.count)
+        guard Self.isDigest(digest), (1...Self.maxChunks).contains(count), (0..<count).contains(index),
+            (1...Self.maxChunkBytes).contains(data.count)
         else { throw .malformed }
         if let known = packages[digest], known.chunks.count == count, known.chunks[index] != nil { return }
-        var room = Self.maximumBytes - data.count
+        var room = Self.maxBytes - data.count
         for package in packages.values { room -= package.size }
         // An upload that was abandoned, or whose sets are gone, makes room for a new one.
         let used = Set(sets.values.flatMap { $0.packages.map(\.digest) })
         let unused = packages.filter { !used.contains($0.key) && $0.key != digest }
             .sorted { $0.value.order < $1.value.order }
         var dropped: [String] = []
-        for (key, package) in unused where room < 0 || packages.count - dropped.count >= 2 * Self.maximumPackages {
+        for (key, package) in unused where room < 0 || packages.count - dropped.count >= 2 * Self.maxPackages {
             room += package.size
             dropped.append(key)
         }
-        if room < 0 || packages.count - dropped.count >= 2 * Self.maximumPackages { throw .pluginsTooLarge }
+        if room < 0 || packages.count - dropped.count >= 2 * Self.maxPackages { throw .pluginsTooLarge }
         for key in dropped { packages[key] = nil }
         // A different count means that another client splits the same files differently.
         if packages[digest]?.chunks.count != count {
@@ -88,9 +88,9 @@ package struct PluginState: Sendable {
     /// - Parameter base: the head on which the client has built the set; nil for any.
     /// - Returns: the number of the set.
     mutating func add(_ new: PluginSetRecord, base: UInt64?) throws(ApplyError) -> UInt64 {
-        guard !new.packages.isEmpty, new.packages.count <= Self.maximumPackages,
-            new.bindings.utf8.count <= Self.maximumBindingBytes,
-            new.author.utf8.count <= Self.maximumAuthorBytes, new.message.utf8.count <= Self.maximumMessageBytes,
+        guard !new.packages.isEmpty, new.packages.count <= Self.maxPackages,
+            new.bindings.utf8.count <= Self.maxBindingBytes,
+            new.author.utf8.count <= Self.maxAuthorBytes, new.message.utf8.count <= Self.maxMessageBytes,
             Set(new.packages.map { [$0.name, $0.shadow] }).count == new.packages.count
         else { throw .malformed }
         if let base, base != head { throw .pluginSetOutdated }
@@ -169,7 +169,7 @@ package struct PluginState: Sendable {
             _ = history.popLast()
         } else {
             history.append(active)
-            if history.count > Self.maximumHistory { history.removeFirst() }
+            if history.count > Self.maxHistory { history.removeFirst() }
         }
         active = vote.set
         activation = vote.id
@@ -188,7 +188,7 @@ package struct PluginState: Sendable {
     private mutating func end(_ vote: PluginActivation) -> PluginActivation {
         pending = nil
         outcomes.append(vote)
-        if outcomes.count > Self.maximumOutcomes { outcomes.removeFirst() }
+        if outcomes.count > Self.maxOutcomes { outcomes.removeFirst() }
         changes += 1
         deleteOldSets()
         return vote
@@ -197,7 +197,7 @@ package struct PluginState: Sendable {
     /// A rollback must find its set, so the history is kept.
     private mutating func deleteOldSets() {
         let kept = Set(history + [active, head, pending?.set ?? 0])
-        for number in sets.keys.sorted() where sets.count > Self.maximumSets && !kept.contains(number) {
+        for number in sets.keys.sorted() where sets.count > Self.maxSets && !kept.contains(number) {
             sets[number] = nil
         }
     }
@@ -212,8 +212,8 @@ package struct PluginState: Sendable {
     }
 
     private static func shortened(_ text: String) -> String {
-        text.utf8.count <= maximumReasonBytes
-            ? text : String(decoding: text.utf8.prefix(maximumReasonBytes), as: UTF8.self)
+        text.utf8.count <= maxReasonBytes
+            ? text : String(decoding: text.utf8.prefix(maxReasonBytes), as: UTF8.self)
     }
 
     // MARK: Records
@@ -222,41 +222,30 @@ package struct PluginState: Sendable {
 
     mutating func restore(_ package: StoredPackage, digest: String) { packages[digest] = package }
 
-    /// {1 head, 2 active, 3 activation, 4 history*, 5 pending, 6 outcomes*, 7 to 9 the last numbers given}.
-    mutating func restore(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            func activation() throws(DecodeError) -> PluginActivation {
-                guard let activation = try? PluginActivation(try reader.slice(tag)) else { throw .truncated }
-                return activation
-            }
-            switch tag.field {
-            case 1: head = try reader.uint64(tag)
-            case 2: active = try reader.uint64(tag)
-            case 3: self.activation = try reader.uint64(tag)
-            case 4: history.append(try reader.uint64(tag))
-            case 5: pending = try activation()
-            case 6: outcomes.append(try activation())
-            case 7: lastSet = try reader.uint64(tag)
-            case 8: lastActivation = try reader.uint64(tag)
-            case 9: lastOrder = try reader.uint64(tag)
-            default: try reader.skip(tag)
-            }
-        }
+    mutating func restore(_ numbers: Format_PluginNumbers) {
+        head = numbers.head
+        active = numbers.active
+        activation = numbers.activation
+        history = Deque(numbers.history)
+        pending = numbers.hasPending ? PluginActivation(proto: numbers.pending) : nil
+        outcomes = Deque(numbers.outcomes.map(PluginActivation.init(proto:)))
+        lastSet = numbers.lastSet
+        lastActivation = numbers.lastActivation
+        lastOrder = numbers.lastOrder
     }
 
-    func encodeNumbers(into writer: inout ByteWriter) {
-        writer.uint64(1, head)
-        writer.uint64(2, active)
-        writer.uint64(3, activation)
-        for number in history {
-            // Written also when it is 0, which stands for no plugins.
-            writer.tag(4, 0)
-            writer.varint(number)
+    /// Everything but the sets and the packages.
+    var numbers: Format_PluginNumbers {
+        .with {
+            $0.head = head
+            $0.active = active
+            $0.activation = activation
+            $0.history = Array(history)
+            if let pending { $0.pending = pending.proto }
+            $0.outcomes = outcomes.map(\.proto)
+            $0.lastSet = lastSet
+            $0.lastActivation = lastActivation
+            $0.lastOrder = lastOrder
         }
-        if let pending { writer.nested(5) { pending.encode(into: &$0) } }
-        for outcome in outcomes { writer.nested(6) { outcome.encode(into: &$0) } }
-        writer.uint64(7, lastSet)
-        writer.uint64(8, lastActivation)
-        writer.uint64(9, lastOrder)
     }
 }

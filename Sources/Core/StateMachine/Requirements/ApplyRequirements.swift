@@ -11,7 +11,6 @@ extension StateMachine {
         _ command: Command.Parts, _ plan: WritePlan?, _ requester: AuthorizedUser?, _ now: LeaseTime
     ) throws(ApplyError) -> ApplyResult {
         if command.requirements.isEmpty { return try carryOut(command, requester, now) }
-        newestCommand = max(newestCommand, Command.Kind.requirements)
         let (unmet, forbids) = try evaluate(command.requirements, command.kind, command.body, plan)
         if hasReadDamage { throw .dataLoss }
         if forbids { return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision) }
@@ -67,7 +66,8 @@ extension StateMachine {
         func earlier(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> WriteForecast? {
             position.flatMap { plan?.forecast(before: $0, in: KeyInterval(key.array, rangeEnd.array)) }
         }
-        let (key, rangeEnd) = (condition.key, condition.rangeEnd)
+        let key = condition.key
+        let rangeEnd = condition.rangeEnd
         switch condition.kind {
         case .compare:
             let compare = try decode(condition.operand, as: CompareView.init)
@@ -83,7 +83,8 @@ extension StateMachine {
 
     /// Evaluates a condition on what the whole command does.
     private func holds(_ condition: ConditionView, after writes: WriteForecast) -> Bool {
-        let (key, rangeEnd) = (condition.key, condition.rangeEnd)
+        let key = condition.key
+        let rangeEnd = condition.rangeEnd
         if condition.kind == .deletesAtMost {
             return writes.deletions(in: store, key, rangeEnd).keys <= condition.limit
         }

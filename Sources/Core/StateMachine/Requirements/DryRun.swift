@@ -20,7 +20,8 @@ extension StateMachine {
         let hadReadDamage = hasReadDamage
         hasReadDamage = false
         defer {
-            (openAdditions, hasReadDamage) = (nil, hadReadDamage)
+            openAdditions = nil
+            hasReadDamage = hadReadDamage
             store.endBatch()
         }
         var result = DryRunResult()
@@ -39,7 +40,8 @@ extension StateMachine {
         let requester = try admit(command)
         let additions = command.additions.isEmpty ? Additions() : try Additions(command.additions)
         let plan = try WritePlan(self, command.kind, command.body, additions)
-        (result.succeeds, result.paths) = (plan.succeeds, plan.paths)
+        result.succeeds = plan.succeeds
+        result.paths = plan.paths
         openAdditions = OpenAdditions(writes: [], leases: additions.leases, now: .never)
         try check(additions.leases, plan.added, command)
         let (unmet, forbids) = try evaluate(command.requirements, command.kind, command.body, plan)

@@ -29,10 +29,10 @@ package struct Requirement: Equatable, Sendable {
     }
 
     /// The maximum number of requirements of one command.
-    package static let maximumCount = 256
+    package static let maxCount = 256
     /// The maximum size in bytes of the requirements of one command. An entry may be larger than a request by this
     /// much.
-    package static let maximumBytes = 64 << 10
+    package static let maxBytes = 64 << 10
 
     package static func encode(_ requirements: [Requirement]) -> [UInt8] {
         var writer = ByteWriter(capacity: 64 * requirements.count)
@@ -126,7 +126,7 @@ struct RequirementView {
         var all: [RequirementView] = []
         try readFields(bytes) { (reader, tag) throws(DecodeError) in
             guard tag.field == 1 else { return try reader.skip(tag) }
-            guard all.count < Requirement.maximumCount else { throw .truncated }
+            guard all.count < Requirement.maxCount else { throw .truncated }
             all.append(try RequirementView(try reader.slice(tag)))
         }
         return all

@@ -80,9 +80,12 @@ struct WritePlan {
     ///
     /// - Parameter interval: leaves out the puts of other keys. Their values are then kept too.
     func forecast(before position: OperationPosition? = nil, in interval: KeyInterval? = nil) -> WriteForecast {
-        var (own, additions) = (own[...], additions[...])
+        var own = own[...]
+        var additions = additions[...]
         switch position {
-        case .own(let path)?: (own, additions) = (own.prefix { $0.path != path }, [])
+        case .own(let path)?:
+            own = own.prefix { $0.path != path }
+            additions = []
         case .added(let index)?: additions = additions.prefix(max(index, 0))
         case nil: break
         }

@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 
 /// Checks the file of an open backend while writes continue. It pins the last commit, so the backend cannot reuse pages
@@ -6,6 +7,7 @@ import MoonraftDisk
 ///
 /// Unchecked: one thread makes it, and hands it to the thread that runs it.
 package final class BackendCheck: @unchecked Sendable {
+    private let owner = ThreadOwner()
     /// The check tests whether it may continue after this many pages.
     private static let pagesPerStep = 256
 
@@ -17,9 +19,9 @@ package final class BackendCheck: @unchecked Sendable {
 
     /// Call it on the writer's thread between two updates.
     ///
-    /// - Parameter maximumGrowthBytes: the check ends early if the file grows by more than this.
-    package init(_ backend: Backend, maximumGrowthBytes: UInt64 = 256 << 20) throws(BackendError) {
-        let snapshot = try BackendSnapshot(backend, purpose: "check", maximumGrowthBytes: maximumGrowthBytes)
+    /// - Parameter maxGrowthBytes: the check ends early if the file grows by more than this.
+    package init(_ backend: Backend, maxGrowthBytes: UInt64 = 256 << 20) throws(BackendError) {
+        let snapshot = try BackendSnapshot(backend, purpose: "check", maxGrowthBytes: maxGrowthBytes)
         let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
         let path = BackendFiles.data(backend.path)
         // An open file works without its name, but the next start would not find it.
@@ -41,6 +43,7 @@ package final class BackendCheck: @unchecked Sendable {
     ///
     /// - Throws: `.corrupt` with the first error.
     package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
+        owner.assertCurrent()
         var pages = 0
         do throws(BackendFileError) {
             try file.checkStructure { [snapshot] in

@@ -7,7 +7,7 @@ import Synchronization
 
 /// An open LMDB environment with its buckets. It closes when the backend and all readers have been released.
 ///
-/// Unchecked: any thread may use an LMDB environment and its database handles. Two threads must not use one
+/// Unchecked: guarded by LMDB, which lets any thread use an environment and its database handles. Two threads must not use one
 /// transaction at the same time; `Backend` and `BackendReader` ensure that.
 final class BackendEnvironment: @unchecked Sendable {
     private static let numbers = Atomic<UInt64>(0)

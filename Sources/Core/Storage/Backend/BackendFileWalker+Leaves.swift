@@ -43,7 +43,8 @@ extension BackendFileWalker {
             }
             last = node.key
             tree.entries += 1
-            let (key, data) = (UnsafeRawBufferPointer(rebasing: page[node.key]), node.key.upperBound)
+            let key = UnsafeRawBufferPointer(rebasing: page[node.key])
+            let data = node.key.upperBound
             if node.flags == Self.bigData {
                 let value = try longValue(tree, first: Self.u64(page, data), byteCount: node.dataBytes, fault)
                 if tree.skipsValues { continue }

@@ -1,6 +1,7 @@
 import CMoonraftLMDB
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import MoonraftKVCodec
 import Synchronization
 
@@ -12,6 +13,7 @@ import Synchronization
 /// When a backend's file is replaced, the writer's thread detaches idle readers from the old file. An active reader
 /// leaves it at its next `reset`. Unchecked: `phase` says which thread may use the other properties.
 package final class BackendReader: @unchecked Sendable {
+    private let owner = ThreadOwner()
     /// Which thread may use the transaction.
     private enum Phase {
         /// No thread uses it. The reader's thread or the writer's thread may take it.
@@ -66,6 +68,8 @@ package final class BackendReader: @unchecked Sendable {
 
     /// Starts reading the last commit. Ends an earlier read.
     package func renew() throws(BackendError) {
+        owner.assertCurrent()
+        defer { owner.release() }
         reset()
         take()
         do throws(BackendError) {
@@ -103,6 +107,8 @@ package final class BackendReader: @unchecked Sendable {
 
     /// Ends the read. Pointers from this reader become invalid.
     package func reset() {
+        owner.assertCurrent()
+        defer { owner.release() }
         guard isActive else { return }
         isActive = false
         mdb_txn_reset(transaction)
@@ -130,6 +136,8 @@ package final class BackendReader: @unchecked Sendable {
     package func get(
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
+        owner.assertCurrent()
+        defer { owner.release() }
         let (environment, transaction) = used
         guard let stored = try environment.stored(transaction, bucket, key) else { return nil }
         guard environment.isInsideItsPages(stored) else { throw environment.damage(bucket, key) }
@@ -193,6 +201,8 @@ package final class BackendReader: @unchecked Sendable {
 
     /// The number of keys in a bucket.
     package func count(_ bucket: BackendBucket) throws(BackendError) -> Int {
+        owner.assertCurrent()
+        defer { owner.release() }
         let (environment, transaction) = used
         var statistics = MDB_stat()
         try environment.check(mdb_stat(transaction, environment.handles[bucket.rawValue], &statistics), "inspect")

@@ -7,10 +7,14 @@
 // Then a rename puts the new file in the old one's place, as with a received snapshot. It holds exactly the last
 // commit. After a crash before that, the next start removes the new file.
 
+import MoonraftBase
 import MoonraftDisk
 
-/// One rebuild. Used by one thread at a time; the writer's thread does the last steps.
+/// One rebuild.
+///
+/// Unchecked: one thread at a time is the owner. The writer's thread does the last steps.
 package final class BackendRebuild: @unchecked Sendable {
+    private let owner = ThreadOwner()
     // Unchecked: the copying thread hands it over to the writer's thread.
     private let backend: Backend
     private let directory: String
@@ -39,6 +43,8 @@ package final class BackendRebuild: @unchecked Sendable {
     ///
     /// - Returns: the number of bytes copied; 0 when there are no more records.
     package func copyRecords(maxBytes: Int) throws(BackendError) -> Int {
+        owner.assertCurrent()
+        defer { owner.release() }
         try reader.renew()
         defer { reader.reset() }
         var bytes = 0
@@ -59,6 +65,8 @@ package final class BackendRebuild: @unchecked Sendable {
     ///
     /// - Throws: `.corrupt` if the old file lacked records. The new summary would hide that.
     package func copyState() throws(BackendError) {
+        owner.assertCurrent()
+        defer { owner.release() }
         try reader.renew()
         defer { reader.reset() }
         if let expected = backend.environment.summary.withLock({ $0 }),
@@ -95,12 +103,16 @@ package final class BackendRebuild: @unchecked Sendable {
 
     /// Changes the new file in one durable transaction.
     package func update(_ body: (BackendTransaction) throws(BackendError) -> Void) throws(BackendError) {
+        owner.assertCurrent()
+        defer { owner.release() }
         guard let environment else { preconditionFailure("a rebuild was changed after its end") }
         try BackendTransaction.run(on: environment, body)
     }
 
     /// Cancels the rebuild and removes the new file.
     package func abandon() {
+        owner.assertCurrent()
+        defer { owner.release() }
         environment = nil
         BackendFiles.removeRebuild(backend.path)
     }
@@ -109,6 +121,8 @@ package final class BackendRebuild: @unchecked Sendable {
     ///
     /// - Throws: either file may then be in place, so the caller must stop the process.
     package func takePlace() throws(BackendError) {
+        owner.assertCurrent()
+        defer { owner.release() }
         environment = nil
         try backend.replace(withFile: BackendFiles.data(directory), isVerified: true).activate()
         BackendFiles.removeRebuild(backend.path)

@@ -63,10 +63,13 @@ package struct BackendScrub {
     }
 
     private mutating func verifyRecords(_ file: BackendFile, maxBytes: Int) throws(BackendFileError) -> [RevisionKey] {
-        let (first, newest) = (lastKey, origin?.summary?.newest)
+        let first = lastKey
+        let newest = origin?.summary?.newest
         var damaged: [RevisionKey] = []
         var last: RevisionKey?
-        var (bytes, isBeyondNewest, isPaused) = (0, false, false)
+        var bytes = 0
+        var isBeyondNewest = false
+        var isPaused = false
         let walker = BackendFileWalker(file) {
             isPaused = bytes >= maxBytes
             return !isPaused && !isBeyondNewest

@@ -23,13 +23,13 @@ package final class BackendSnapshot: ByteSource {
     package let byteCount: UInt64
 
     /// Call it on the writer's thread between two updates, so that no meta page changes meanwhile.
-    init(_ backend: Backend, purpose: String, maximumGrowthBytes: UInt64? = nil) throws(BackendError) {
+    init(_ backend: Backend, purpose: String, maxGrowthBytes: UInt64? = nil) throws(BackendError) {
         let environment = backend.environment
         self.environment = environment
         let reader = try BackendReader(environment)
         self.reader = reader
         try reader.renew()
-        longRead = try backend.beginLongRead(purpose, maximumGrowthBytes: maximumGrowthBytes) { reader.reset() }
+        longRead = try backend.beginLongRead(purpose, maxGrowthBytes: maxGrowthBytes) { reader.reset() }
         var descriptor: mdb_filehandle_t = -1
         try environment.check(mdb_env_get_fd(environment.pointer, &descriptor), "inspect")
         file = DiskFile(descriptor: descriptor, path: environment.path)

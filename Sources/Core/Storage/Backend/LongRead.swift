@@ -129,14 +129,14 @@ extension Backend {
     ///
     /// - Parameters:
     ///   - purpose: names the read in the log.
-    ///   - maximumGrowthBytes: replaces the configured limit.
+    ///   - maxGrowthBytes: replaces the configured limit.
     ///   - release: called on the writer's thread at a limit, and must not block. It must make the reader's transaction
     ///     end even if the reader hangs. A reader that waits only for the backend's own disk needs none.
     package func beginLongRead(
-        _ purpose: String, maximumGrowthBytes: UInt64? = nil, release: @escaping @Sendable () -> Void = {}
+        _ purpose: String, maxGrowthBytes: UInt64? = nil, release: @escaping @Sendable () -> Void = {}
     ) throws(BackendError) -> LongRead {
         var limits = configuration
-        limits.maxGrowthUnderSnapshot = maximumGrowthBytes ?? limits.maxGrowthUnderSnapshot
+        limits.maxGrowthUnderSnapshot = maxGrowthBytes ?? limits.maxGrowthUnderSnapshot
         let read = try LongRead(purpose, of: environment, limits, release: release)
         longReads.add(read)
         return read

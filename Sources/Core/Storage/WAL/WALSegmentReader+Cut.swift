@@ -66,7 +66,8 @@ extension WALSegmentReader {
     /// reaches to the next record or to the end of the written data.
     private func hasWrongLength(_ end: Break, _ remains: TrailingBytes) throws(DiskError) -> Bool {
         guard let header = try bytes(at: end.offset, count: WALFormat.recordHeaderBytes) else { return false }
-        let (checksum, claimed) = (Self.half(header, 0), Self.half(header, 4))
+        let checksum = Self.half(header, 0)
+        let claimed = Self.half(header, 4)
         let payloadStart = end.offset + UInt64(WALFormat.recordHeaderBytes)
         var lengths = (0..<32).map { claimed ^ (1 << UInt32($0)) }
         let next = if let next = remains.next { next } else { try writtenEnd(after: end.offset) }

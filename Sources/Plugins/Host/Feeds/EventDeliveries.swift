@@ -265,7 +265,9 @@ final class EventDeliveries {
 
     private func note(_ feed: inout ChangeFeed, _ now: UInt64) {
         if feed.isShared && !isLeader {
-            (feed.statistics.behind, feed.statistics.secondsBehind, feed.statistics.problem) = (0, 0, nil)
+            feed.statistics.behind = 0
+            feed.statistics.secondsBehind = 0
+            feed.statistics.problem = nil
             feed.behindSince = nil
             return
         }

@@ -74,7 +74,7 @@ final class FeedSource {
         recent.removeFirst(taken.count)
     }
 
-    /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/mostBytes``. The batch can be empty
+    /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/maxBytes``. The batch can be empty
     /// although more events follow, because one call reads only a part of the history.
     func read(
         from position: FeedPosition, through last: Int64 = .max, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
@@ -105,7 +105,8 @@ final class FeedSource {
             }
             let end = min(max(position.revision, damaged.main), position.revision + 1, published)
             batch = FeedBatch(next: FeedPosition(revision: end + 1))
-            (batch.gap, batch.isGapDamaged) = (position.revision...end, true)
+            batch.gap = position.revision...end
+            batch.isGapDamaged = true
         } catch {
             guard case .compacted(let compactRevision) = error else { fatal("history: \(error)") }
             // A snapshot from another member was installed during the read. The next read will see its data.
@@ -124,8 +125,8 @@ final class FeedSource {
         for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, wants) {
             let event = changes.events[sub]
             // A large event does not join others. It gets a batch of its own.
-            let isTooLarge = !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.mostBytes
-            if batch.events.count >= limit || batch.bytes >= FeedPacer.mostBytes || isTooLarge {
+            let isTooLarge = !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.maxBytes
+            if batch.events.count >= limit || batch.bytes >= FeedPacer.maxBytes || isTooLarge {
                 batch.next = FeedPosition(revision: changes.revision, taken: sub)
                 return false
             }

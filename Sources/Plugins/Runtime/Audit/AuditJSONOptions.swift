@@ -13,7 +13,7 @@ package struct AuditJSONOptions: Sendable {
 
     package var level = Level.metadata
     /// The longest line.
-    package var maximumBytes = 64 << 10
+    package var maxBytes = 64 << 10
     package var hashKey: [UInt8]?
     /// Keys below these prefixes are written as their hash.
     package var hashedPrefixes: [[UInt8]] = []

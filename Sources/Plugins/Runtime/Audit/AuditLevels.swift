@@ -70,7 +70,10 @@ package struct AuditLevels: Sendable {
     private static func level(of op: PluginOp, _ rules: [Rule], _ rest: Level) -> Level {
         var most = Level.none
         var least = Level.full
-        func add(_ level: Level) { (most, least) = (max(most, level), min(least, level)) }
+        func add(_ level: Level) {
+            most = max(most, level)
+            least = min(least, level)
+        }
         for rule in rules {
             let prefixes = rule.prefixes ?? []
             if prefixes.contains(where: { KeyMatch.within(op.key, op.rangeEnd, $0) }) {

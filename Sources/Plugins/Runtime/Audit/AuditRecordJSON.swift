@@ -54,7 +54,7 @@ package final class AuditRecordJSON {
 
     private func add(_ record: AuditRecord, _ choice: AuditLevels.Choice) {
         let start = out.count
-        let end = start + min(options.maximumBytes, record.isOfUnauthenticatedClient ? Self.unauthenticatedBytes : .max)
+        let end = start + min(options.maxBytes, record.isOfUnauthenticatedClient ? Self.unauthenticatedBytes : .max)
         var attempt = RecordFormat.whole
         while !add(record, choice, as: attempt, before: end),
             let shorter = RecordFormat.allCases.first(where: { $0 > attempt })

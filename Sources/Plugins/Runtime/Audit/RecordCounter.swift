@@ -30,8 +30,8 @@ package struct RecordRule: Sendable {
 
 /// Counts records by the rules of one plugin. Each thread that counts has a copy of its own.
 package struct RecordCounter: Sendable {
-    static let maximumRules = 16
-    static let maximumPrefixes = 128
+    static let maxRules = 16
+    static let maxPrefixes = 128
     /// The label if no prefix contains the operation.
     private static let other = Array("other".utf8)
 
@@ -42,7 +42,7 @@ package struct RecordCounter: Sendable {
     package init() {}
 
     package var isEmpty: Bool { rules.isEmpty }
-    var isFull: Bool { rules.count >= Self.maximumRules }
+    var isFull: Bool { rules.count >= Self.maxRules }
     /// Lists of prefixes, longest first. Rules with the same prefixes share a list.
     private var lists: [[[UInt8]]] = []
     /// By list: index of the prefix that contains the current operation, or the length of the list.
@@ -144,7 +144,7 @@ package struct RecordCounter: Sendable {
                 let place = found[rules[rule].list]
                 let text = place < list.count ? list[place] : Self.other
                 // Labels are UTF-8; 0xff separates them in the key.
-                key += String(decoding: text.prefix(MetricRegistry.maximumLabelBytes), as: UTF8.self).utf8
+                key += String(decoding: text.prefix(MetricRegistry.maxLabelBytes), as: UTF8.self).utf8
             case .kind: key += "\(record.request.ops[i].kind.name)".utf8
             case .result: key += (record.code == 0 ? "ok" : record.isAllowed ? "failed" : "denied").utf8
             case .rpc: key += "\(record.request.rpc.name)".utf8

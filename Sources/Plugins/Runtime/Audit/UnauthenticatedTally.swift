@@ -12,16 +12,16 @@ package struct UnauthenticatedTally: Sendable {
 
     /// Counts by name. Callers choose the names, so further ones count as `other`.
     private struct Counts {
-        private static let maximumNames = 8
-        private static let maximumNameBytes = 64
+        private static let maxNames = 8
+        private static let maxNameBytes = 64
         private var counts: [(name: String, count: Int64)] = []
         private var other: Int64 = 0
 
         mutating func add(_ name: String) {
-            let name = name.cut(to: Self.maximumNameBytes)
+            let name = name.cut(to: Self.maxNameBytes)
             if let known = counts.firstIndex(where: { $0.name == name }) {
                 counts[known].count += 1
-            } else if counts.count < Self.maximumNames {
+            } else if counts.count < Self.maxNames {
                 counts.append((name, 1))
             } else {
                 other += 1

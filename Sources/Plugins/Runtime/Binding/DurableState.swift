@@ -13,7 +13,7 @@ import Synchronization
 
 /// A small table with a file behind it. Changes are written by ``save()``.
 package final class DurableState: Sendable {
-    package static let maximumBytes = 256 << 10
+    package static let maxBytes = 256 << 10
     /// The overhead of an entry beyond its key and value.
     private static let entryBytes = 32
     private static let header = "moonraft state 1"
@@ -32,7 +32,7 @@ package final class DurableState: Sendable {
     init(_ file: AtomicFile?) throws(SinkError) {
         self.file = file
         var table = Table()
-        if let file, let text = try file.read(maximum: 4 * Self.maximumBytes) {
+        if let file, let text = try file.read(maximum: 4 * Self.maxBytes) {
             var lines = text.split(separator: "\n")[...]
             guard lines.popFirst() == Self.header[...] else {
                 throw SinkError("\(file.path): not the state of a plugin")
@@ -73,7 +73,7 @@ package final class DurableState: Sendable {
         let old = table.values[key]
         if (old ?? .null) == value { return true }
         let bytes = table.bytes - (old.map { size(key, $0) } ?? 0) + (value == .null ? 0 : size(key, value))
-        guard bytes <= maximumBytes || bytes <= table.bytes else { return false }
+        guard bytes <= maxBytes || bytes <= table.bytes else { return false }
         table.values[key] = value == .null ? nil : value
         table.bytes = bytes
         table.isSaved = false

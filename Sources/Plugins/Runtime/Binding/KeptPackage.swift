@@ -9,7 +9,7 @@ import MoonraftText
 /// next start.
 struct KeptPackage {
     /// Base64 adds a third, and each line has a path.
-    private static let maximumFileBytes = 2 * PluginPackage.maximumBytes
+    private static let maxFileBytes = 2 * PluginPackage.maxBytes
 
     private let binding: PluginBinding
     private let file: AtomicFile
@@ -47,7 +47,7 @@ struct KeptPackage {
 
     /// Nil if there is no copy, or a damaged one.
     private func read() -> PluginPackage? {
-        guard let text = try? file.read(maximum: Self.maximumFileBytes) else { return nil }
+        guard let text = try? file.read(maximum: Self.maxFileBytes) else { return nil }
         var files: [(path: String, bytes: [UInt8])] = []
         for line in text.split(separator: "\n") {
             let parts = line.split(separator: " ", omittingEmptySubsequences: false)

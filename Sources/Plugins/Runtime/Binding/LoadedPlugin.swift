@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftBase
 import MoonraftLogging
 import MoonraftPluginSinks
 import MoonraftTOML
@@ -7,10 +8,11 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// `@unchecked Sendable`: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
+/// Unchecked: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
 /// between. `hooks`, `recordPlan`, `recordLevels` and `differences` change only while the set is checked, before other
 /// threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
+    private let owner = ThreadOwner()
     package let id: String
     /// Names the plugin in records.
     package let label: PluginLabel
@@ -108,31 +110,11 @@ package final class LoadedPlugin: @unchecked Sendable {
             openHooks = try Self.openHooks(binding, manifest)
             let budget = manifest.budget.overridden(by: binding.budget)
             let limits = environment.limits
-            func place(_ key: String) -> ConfigurationError {
-                let table = binding.table["budget"]?.table
-                return ConfigurationError(
-                    location: table?[key]?.location ?? binding.location,
-                    message: "plugin.budget.\(key) of \"\(binding.id)\"")
-            }
             instructions = budget.instructions ?? limits.defaultInstructions
-            guard instructions <= limits.maximumInstructions else {
-                throw ConfigurationError(
-                    location: place("instructions").location,
-                    message: "\(place("instructions").message): at most \(limits.maximumInstructions)")
-            }
             nanoseconds = budget.nanoseconds ?? limits.defaultNanoseconds
-            guard nanoseconds <= limits.maximumNanoseconds else {
-                throw ConfigurationError(
-                    location: place("time").location,
-                    message: "\(place("time").message): at most \(limits.maximumNanoseconds / 1_000_000)ms")
-            }
             memory = budget.memory ?? limits.defaultMemory
-            guard (limits.minimumMemory...limits.maximumMemory).contains(memory) else {
-                throw ConfigurationError(
-                    location: place("memory").location,
-                    message: "\(place("memory").message): from \(SettingText.text(size: limits.minimumMemory)) to "
-                        + SettingText.text(size: limits.maximumMemory))
-            }
+            try Self.checkBudget(
+                of: binding, instructions: instructions, nanoseconds: nanoseconds, memory: memory, limits)
             var values = ConfigValues(
                 directory: environment.configurationDirectory, isOnMember: environment.isOnMember,
                 isConfined: binding.isShared)
@@ -145,10 +127,8 @@ package final class LoadedPlugin: @unchecked Sendable {
             secrets = values.secrets
             placeholders = values.placeholders
             files = values.files
-        } catch let error as ConfigurationError {
-            throw PluginError(error)
         } catch {
-            throw PluginError(message: "\(error)")
+            throw PluginError(error)
         }
         if let digest = binding.digest, digest != package.digest {
             throw PluginError(
@@ -180,6 +160,27 @@ package final class LoadedPlugin: @unchecked Sendable {
         moonraft_sources_destroy(sources)
     }
 
+    private static func checkBudget(
+        of binding: PluginBinding, instructions: UInt64, nanoseconds: UInt64, memory: Int, _ limits: PluginLimits
+    ) throws(ConfigurationError) {
+        func error(_ key: String, _ bounds: String) -> ConfigurationError {
+            ConfigurationError(
+                location: binding.table["budget"]?.table?[key]?.location ?? binding.location,
+                message: "plugin.budget.\(key) of \"\(binding.id)\": \(bounds)")
+        }
+        guard instructions <= limits.maxInstructions else {
+            throw error("instructions", "at most \(limits.maxInstructions)")
+        }
+        guard nanoseconds <= limits.maxNanoseconds else {
+            throw error("time", "at most \(limits.maxNanoseconds / 1_000_000)ms")
+        }
+        guard (limits.minimumMemory...limits.maxMemory).contains(memory) else {
+            throw error(
+                "memory",
+                "from \(SettingText.text(size: limits.minimumMemory)) to \(SettingText.text(size: limits.maxMemory))")
+        }
+    }
+
     private static func sources(_ package: PluginPackage) -> OpaquePointer {
         guard let sources = moonraft_sources_create() else { preconditionFailure("out of memory for plugin sources") }
         for (module, file) in package.modules {
@@ -195,10 +196,10 @@ package final class LoadedPlugin: @unchecked Sendable {
     ) throws(ConfigurationError) {
         let matchTable = binding.table["match"]?.table
         func place(_ key: String) -> TOMLLocation { matchTable?[key]?.location ?? binding.location }
-        if let prefixes = match.prefixes, prefixes.count > limits.maximumPrefixes {
+        if let prefixes = match.prefixes, prefixes.count > limits.maxPrefixes {
             throw ConfigurationError(
                 location: place("prefixes"),
-                message: "plugin.match.prefixes: more than \(limits.maximumPrefixes) prefixes")
+                message: "plugin.match.prefixes: more than \(limits.maxPrefixes) prefixes")
         }
         if let unknown = binding.timers.keys.sorted().first(where: { manifest.timers[$0] == nil }) {
             throw ConfigurationError(
@@ -236,19 +237,29 @@ package final class LoadedPlugin: @unchecked Sendable {
     }
 
     /// Removes hooks. Only the check of a set may call this.
-    func skip(_ skipped: HookSet) { hooks.subtract(skipped) }
+    func skip(_ skipped: HookSet) {
+        owner.assertCurrent()
+        hooks.subtract(skipped)
+    }
 
     /// Continues the comparison of an unchanged shadow. Only the check of a set may call this.
-    func keepDifferences(of previous: LoadedPlugin) { differences = previous.differences }
+    func keepDifferences(of previous: LoadedPlugin) {
+        owner.assertCurrent()
+        differences = previous.differences
+    }
 
     /// Lets event loops write the plugin's audit records. Only the check of a set may call this.
     func leaveRecords(to plan: RecordPlan) {
+        owner.assertCurrent()
         // A request waits until a required record is written.
         if !needsRecord { recordPlan = plan }
     }
 
     /// Lets event loops decide which records the plugin ignores. Only the check of a set may call this.
-    func writesRecords(at levels: [AuditLevels]?) { recordLevels = levels }
+    func writesRecords(at levels: [AuditLevels]?) {
+        owner.assertCurrent()
+        recordLevels = levels
+    }
 
     package func failurePolicy(_ hook: PluginHook) -> FailurePolicy { openHooks.contains(hook) ? .open : .closed }
 

@@ -61,14 +61,14 @@ package struct PluginEnvironment: Sendable {
     /// only a single member has.
     package static func idPrefix(ofMember name: String) -> String {
         if name == NodeConfiguration().member.name { return "" }
-        let plain = name.unicodeScalars.prefix(longestName).map { scalar -> Character in
+        let plain = name.unicodeScalars.prefix(maxNameLength).map { scalar -> Character in
             let isPlain = scalar.isASCII && (scalar.properties.isAlphabetic || scalar.properties.numericType != nil)
             return isPlain || "-_.".unicodeScalars.contains(scalar) ? Character(scalar) : "_"
         }
         return plain.isEmpty ? "" : String(plain) + "/"
     }
 
-    private static let longestName = 64
+    private static let maxNameLength = 64
 }
 
 /// Opens a sink with the given options.

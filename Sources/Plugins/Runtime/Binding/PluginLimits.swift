@@ -1,12 +1,12 @@
 /// The limits for manifests and bindings, and defaults.
 package struct PluginLimits: Sendable, Equatable {
     package var defaultInstructions: UInt64 = 200_000
-    package var maximumInstructions: UInt64 = 20_000_000
+    package var maxInstructions: UInt64 = 20_000_000
     package var defaultNanoseconds: UInt64 = 50_000_000
-    package var maximumNanoseconds: UInt64 = 1_000_000_000
+    package var maxNanoseconds: UInt64 = 1_000_000_000
     package var defaultMemory = 16 << 20
     package var minimumMemory = 512 << 10
-    package var maximumMemory = 256 << 20
+    package var maxMemory = 256 << 20
     /// A call slower than this is counted and logged.
     package var slowNanoseconds: UInt64 = 5_000_000
     /// `init` and `shutdown` have this many times the instructions of other hooks, and at least a second.
@@ -18,8 +18,8 @@ package struct PluginLimits: Sendable, Equatable {
     package var instructionsPerByte: UInt64 = 8
     package var nanosecondsPerByte: UInt64 = 100
     package var logLinesPerSecond = 100
-    package var maximumBindings = 64
-    package var maximumPrefixes = 256
+    package var maxBindings = 64
+    package var maxPrefixes = 256
     /// Identities that each event loop keeps for tokens.
     package var tokenCacheEntries = 4096
 

@@ -9,9 +9,9 @@ import Synchronization
 /// of them know.
 package final class PluginRates: Sendable {
     /// The maximum number of keys. All further keys share one count.
-    package static let maximumKeys = 8192
+    package static let maxKeys = 8192
     /// The maximum number of keys in a report. The busiest keys are reported.
-    static let maximumReported = 128
+    static let maxReported = 128
     /// Seconds after which a silent member counts as idle.
     static let memory = 3.0
 
@@ -25,7 +25,8 @@ package final class PluginRates: Sendable {
         mutating func move(to now: Int64) {
             if second == now { return }
             before = second == now - 1 ? taken : 0
-            (second, taken) = (now, 0)
+            second = now
+            taken = 0
         }
     }
 
@@ -54,7 +55,7 @@ package final class PluginRates: Sendable {
     func take(_ key: [UInt8], limit: Int64, members: Int64? = nil, counts: Bool = true, _ clock: PluginClock) -> Bool {
         let second = Int64(clock.now())
         return state.withLock { state in
-            let key = state.counts[key] != nil || state.counts.count < Self.maximumKeys ? key : []
+            let key = state.counts[key] != nil || state.counts.count < Self.maxKeys ? key : []
             var count = state.counts[key] ?? Count(second: second)
             count.move(to: second)
             var elsewhere: Int64 = 0
@@ -83,7 +84,7 @@ package final class PluginRates: Sendable {
     /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
     package func received(_ lines: [String], from member: UInt64, _ clock: PluginClock = .system) {
         var taken: [[UInt8]: Int64] = [:]
-        for line in lines.prefix(Self.maximumReported) {
+        for line in lines.prefix(Self.maxReported) {
             let parts = line.split(separator: " ")
             guard parts.count == 2, let count = Int64(parts[0]), count > 0, let key = Self.bytes(parts[1]) else {
                 continue
@@ -109,7 +110,7 @@ package final class PluginRates: Sendable {
             state.counts = state.counts.filter { $0.value.second >= now - 1 }
             guard state.members > 1 else { return nil }
             let last = state.counts.map { ($0.key, $0.value.second == now ? $0.value.before : $0.value.taken) }
-            let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maximumReported)
+            let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maxReported)
                 .map { "\($0.1) \(Hex.encode($0.0))" }
             // Unchanged counts are reported again, because old reports expire.
             if lines.isEmpty && state.reported.isEmpty { return nil }

@@ -2,12 +2,12 @@ import Synchronization
 
 /// A small table that the VMs of one binding share. It survives reloads, but not restarts.
 ///
-/// Beyond ``maximumEntries`` the least recently used entry is removed. The host functions limit the size of keys and
+/// Beyond ``maxEntries`` the least recently used entry is removed. The host functions limit the size of keys and
 /// values.
 package final class PluginStore: Sendable {
-    package static let maximumEntries = 4096
-    package static let maximumKeyBytes = 256
-    package static let maximumValueBytes = 4096
+    package static let maxEntries = 4096
+    package static let maxKeyBytes = 256
+    package static let maxValueBytes = 4096
 
     private struct Entry {
         var value: LuaValue
@@ -67,7 +67,7 @@ package final class PluginStore: Sendable {
                 entries[slot].expires = expires
                 return
             }
-            if index.count >= PluginStore.maximumEntries { remove(tail) }
+            if index.count >= PluginStore.maxEntries { remove(tail) }
             let entry = Entry(value: value, expires: expires, previous: -1, next: -1, key: key)
             let slot: Int
             if let unused = free.popLast() {

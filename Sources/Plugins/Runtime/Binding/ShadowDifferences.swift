@@ -15,9 +15,9 @@ package final class ShadowDifferences: Sendable {
         package let shadow: String
     }
 
-    package static let maximumEntries = 20
+    package static let maxEntries = 20
     /// Clients choose keys and user names, and plugins choose their messages.
-    static let maximumTextBytes = 256
+    static let maxTextBytes = 256
 
     private let state = Mutex((counts: [PluginHook: UInt64](), recent: [Entry]()))
 
@@ -28,7 +28,7 @@ package final class ShadowDifferences: Sendable {
             shadow: Self.shortened(shadow))
         state.withLock { state in
             state.counts[hook, default: 0] &+= 1
-            if state.recent.count == Self.maximumEntries { state.recent.removeFirst() }
+            if state.recent.count == Self.maxEntries { state.recent.removeFirst() }
             state.recent.append(entry)
         }
     }
@@ -50,8 +50,8 @@ package final class ShadowDifferences: Sendable {
     }
 
     private static func shortened(_ text: String) -> String {
-        text.utf8.count <= maximumTextBytes
-            ? text : String(decoding: text.utf8.prefix(maximumTextBytes), as: UTF8.self) + "…"
+        text.utf8.count <= maxTextBytes
+            ? text : String(decoding: text.utf8.prefix(maxTextBytes), as: UTF8.self) + "…"
     }
 }
 

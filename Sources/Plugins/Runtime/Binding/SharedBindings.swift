@@ -65,15 +65,4 @@ package struct SharedBindings: Sendable {
         packages.values.contains { (try? PluginManifest($0))?.hooks.contains(.authn) ?? true }
     }
 
-    /// The bindings after those of the member's own configuration.
-    package func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {
-        for binding in bindings {
-            if let other = own.first(where: { $0.id == binding.id }) {
-                throw PluginError(
-                    location: binding.location,
-                    message: "plugin.id: this member binds \"\(binding.id)\" itself, at \(other.location)")
-            }
-        }
-        return own + bindings
-    }
 }

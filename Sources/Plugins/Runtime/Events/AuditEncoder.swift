@@ -63,7 +63,7 @@ package final class AuditEncoder {
     /// Counts a record, and encodes its lines.
     ///
     /// - Parameter isWritten: false for a record that only counts in metrics.
-    package func take(_ record: AuditRecord, isWritten: Bool = true) {
+    package func writeRecord(_ record: AuditRecord, isWritten: Bool = true) {
         for auditor in auditors where auditor.plugin.wants(record) {
             auditor.records += 1
             if !auditor.counter.isEmpty { _ = auditor.counter.count(record, into: auditor.plugin.metrics) }

@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftRPC
 import MoonraftSettings
 
 extension EventHooks {
@@ -7,33 +8,33 @@ extension EventHooks {
         case written
         /// A required record was not written. In the stage *decided*, reject the request with FailedPrecondition and
         /// this message. In *completed*, count a gap.
-        case failed(text: String)
+        case failed(RPCStatus)
     }
 
     /// The result for one record so far. ``flushAudit()`` reports whether it was written.
     package struct AuditReceipt: Sendable {
         /// The required plugins that received it, one bit each, and those of them that did not write it.
-        fileprivate var takers: UInt64 = 0
+        fileprivate var requiredAuditors: UInt64 = 0
         fileprivate var rejectingPlugins: UInt64 = 0
         /// The plugins that wrote a line for it. A failed flush does not affect the others.
         fileprivate var writers: UInt64 = 0
-        fileprivate var problem: String?
+        fileprivate var problem: RPCStatus?
         /// No plugin requires the record, so the outcome is always `written`.
-        package var isOptional: Bool { takers == 0 }
+        package var isOptional: Bool { requiredAuditors == 0 }
     }
 
     /// Required plugins whose sink failed, with the message for waiting requests.
     package struct AuditFlush: Sendable {
         fileprivate let rule: NodeConfiguration.Plugins.AuditRule
-        fileprivate var failures: [(taker: UInt64, text: String)] = []
+        fileprivate var failures: [(auditor: UInt64, status: RPCStatus)] = []
 
         fileprivate init(_ rule: NodeConfiguration.Plugins.AuditRule) { self.rule = rule }
 
         package func outcome(_ receipt: AuditReceipt) -> AuditOutcome {
-            let failed = failures.reduce(receipt.rejectingPlugins) { $0 | ($1.taker & receipt.writers) }
-            if failed == 0 || (rule == .any && failed != receipt.takers) { return .written }
-            let failure = failures.last { $0.taker & (receipt.writers | receipt.rejectingPlugins) != 0 }
-            return .failed(text: failure?.text ?? receipt.problem ?? "the audit record cannot be written")
+            let failed = failures.reduce(receipt.rejectingPlugins) { $0 | ($1.auditor & receipt.writers) }
+            if failed == 0 || (rule == .any && failed != receipt.requiredAuditors) { return .written }
+            let failure = failures.last { $0.auditor & (receipt.writers | receipt.rejectingPlugins) != 0 }
+            return .failed(failure?.status ?? receipt.problem ?? .auditFailure(of: "audit"))
         }
     }
 
@@ -44,11 +45,11 @@ extension EventHooks {
         var receipt = AuditReceipt()
         var isShown = false
         scope.record = record
-        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].plugin.wants(record) {
+        for a in auditors.indices where !(isSeen && auditors[a].hasRecordPlan) && auditors[a].plugin.wants(record) {
             let attempts = auditors[a].vm.functions.sinks.attempts
             let problem: String?
             if auditors[a].vm.leavesRecords {
-                problem = take(record, auditors[a])
+                problem = writeRecord(record, auditors[a])
             } else {
                 // All hooks read the record through the same view, and none of them can change it.
                 if !isShown {
@@ -58,11 +59,11 @@ extension EventHooks {
                 problem = auditOne(auditors[a].plugin, auditors[a].vm)
             }
             guard auditors[a].plugin.needsRecord else { continue }
-            receipt.takers |= 1 << UInt64(a)
+            receipt.requiredAuditors |= 1 << UInt64(a)
             if auditors[a].vm.functions.sinks.attempts != attempts { receipt.writers |= 1 << UInt64(a) }
             if let problem {
                 receipt.rejectingPlugins |= 1 << UInt64(a)
-                receipt.problem = "plugin \(auditors[a].plugin.id): \(problem)"
+                receipt.problem = .auditFailure(of: auditors[a].plugin.id, problem)
             }
         }
         scope.record = nil
@@ -94,8 +95,7 @@ extension EventHooks {
             } catch {
                 auditors[a].plugin.logBounded(.error, "audit sink failed", [("error", error.message)])
                 guard auditors[a].plugin.needsRecord else { continue }
-                let text = "plugin \(auditors[a].plugin.id): the audit record cannot be written"
-                flush.failures.append((1 << UInt64(a), text))
+                flush.failures.append((1 << UInt64(a), .auditFailure(of: auditors[a].plugin.id)))
             }
         }
         return flush
@@ -118,21 +118,9 @@ extension EventHooks {
     private func show(_ record: AuditRecord) {
         scope.request = record.request
         scope.show(record.identity)
-        let prefix = set.environment.idPrefix
-        scope.setText(MOONRAFT_TEXT_ID, prefix.isEmpty ? record.id : prefix + record.id)
-        scope.setText(MOONRAFT_TEXT_STAGE, record.stage.rawValue)
-        if !record.message.isEmpty { scope.setText(MOONRAFT_TEXT_MESSAGE, record.message) }
-        if let branch = record.branch { scope.setText(MOONRAFT_TEXT_BRANCH, branch.rawValue) }
-        scope.set(MOONRAFT_INT_DELETED, record.deleted ?? 0)
-        scope.set(MOONRAFT_INT_TIME_MICROSECONDS, record.microseconds)
-        scope.set(MOONRAFT_INT_CODE, Int64(record.code))
-        scope.set(MOONRAFT_INT_ALLOWED, record.isAllowed ? 1 : 0)
-        scope.set(MOONRAFT_INT_RESULT_REVISION, record.resultRevision)
-        scope.set(MOONRAFT_INT_TERM, Int64(clamping: record.term))
-        scope.set(MOONRAFT_INT_INDEX, Int64(clamping: record.index))
-        scope.set(MOONRAFT_INT_HOOKS, record.hooksMicroseconds)
-        scope.set(MOONRAFT_INT_RAFT, record.raftMicroseconds)
-        scope.set(MOONRAFT_INT_TOTAL, record.totalMicroseconds)
+        var record = record
+        record.id = set.environment.idPrefix + record.id
+        RecordField.show(record, in: scope.view)
     }
 
     private static let notWritten = "the audit record cannot be written"
@@ -149,9 +137,9 @@ extension EventHooks {
     }
 
     /// The same for a plugin that leaves its records to the node.
-    private func take(_ record: AuditRecord, _ auditor: Auditor) -> String? {
+    private func writeRecord(_ record: AuditRecord, _ auditor: Auditor) -> String? {
         do {
-            return try auditor.vm.take(record).map { rejected(auditor.plugin, auditor.vm, $0) }
+            return try auditor.vm.writeRecord(record).map { rejected(auditor.plugin, auditor.vm, $0) }
         } catch {
             auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
             return Self.notWritten
@@ -162,5 +150,12 @@ extension EventHooks {
         vm.counters.denied(.audit)
         plugin.logBounded(.error, "audit record not written", [("error", text)])
         return Self.notWritten
+    }
+}
+
+extension RPCStatus {
+    /// Rejects a request that must not run without its audit record.
+    package static func auditFailure(of plugin: String, _ text: String = "the audit record cannot be written") -> Self {
+        RPCStatus(.failedPrecondition, plugin: plugin, text)
     }
 }

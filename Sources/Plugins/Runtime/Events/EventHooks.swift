@@ -24,7 +24,7 @@ package final class EventHooks {
         let vm: PluginVM
 
         /// Whether event loops write its records.
-        var isRelieved: Bool { plugin.recordPlan != nil }
+        var hasRecordPlan: Bool { plugin.recordPlan != nil }
     }
 
     /// Creates the VMs, which open their sinks. A file has only one sink, so call ``shutdown()`` on an old object
@@ -130,7 +130,7 @@ package final class EventHooks {
         do throws(PluginVM.Failure) {
             try vm.build()
             vm.counters.called(.onEvent, times: 1)
-            let rejection = try vm.take(events)
+            let rejection = try vm.writeChanges(events)
             // Flush after a rejection, too. Otherwise the next batch would get the error about these lines.
             let failure = flush(vm)
             return (rejection ?? failure).map { .rejected($0) } ?? .taken(load: 0)

@@ -15,17 +15,17 @@ package enum FeedOutcome: Sendable, Equatable {
 ///
 /// Batches grow while a call uses less than a quarter of its budget, and shrink when it uses more than half. If the
 /// hook fails, the batch is halved until one event is left. After ``attempts`` failures that event is skipped, so a
-/// single event cannot stop a feed forever. After ``mostSkipped`` skipped events in a row the plugin itself seems to be
+/// single event cannot stop a feed forever. After ``maxSkipped`` skipped events in a row the plugin itself seems to be
 /// broken. The feed then stops and keeps trying.
 package struct FeedPacer: Sendable, Equatable {
-    package static let mostEvents = 1_000
+    package static let maxEvents = 1_000
     /// Bytes of keys and values in one batch. A larger event is delivered alone.
-    package static let mostBytes = 512 << 10
+    package static let maxBytes = 512 << 10
     package static let attempts = 6
-    package static let mostSkipped = 8
+    package static let maxSkipped = 8
     static let firstEvents = 32
     static let firstWait: UInt64 = 100_000_000
-    static let longestWait: UInt64 = 30_000_000_000
+    static let maxWait: UInt64 = 30_000_000_000
 
     /// What to do after a call.
     package enum Step: Equatable, Sendable {
@@ -50,7 +50,7 @@ package struct FeedPacer: Sendable, Equatable {
     package init() {}
 
     /// Whether the feed has stopped, because the hook failed for many events in a row.
-    package var isStopped: Bool { skipped >= Self.mostSkipped }
+    package var isStopped: Bool { skipped >= Self.maxSkipped }
 
     /// - Parameters:
     ///   - count: events in the batch.
@@ -60,13 +60,16 @@ package struct FeedPacer: Sendable, Equatable {
     ) -> Step {
         switch outcome {
         case .taken(let load):
-            (retryAt, wait, failures, problem) = (0, Self.firstWait, 0, nil)
+            retryAt = 0
+            wait = Self.firstWait
+            failures = 0
+            problem = nil
             if isRecord { return .goOn }
             skipped = 0
             if load > 0.5 {
                 events = max(1, count / 2)
             } else if load < 0.25 {
-                events = min(Self.mostEvents, events * 2)
+                events = min(Self.maxEvents, events * 2)
             }
             return .goOn
         case .rejected(let text):
@@ -89,7 +92,9 @@ package struct FeedPacer: Sendable, Equatable {
                 return .again
             }
             skipped += 1
-            (retryAt, wait, failures) = (0, Self.firstWait, 0)
+            retryAt = 0
+            wait = Self.firstWait
+            failures = 0
             return .skip
         }
     }
@@ -99,6 +104,6 @@ package struct FeedPacer: Sendable, Equatable {
 
     private mutating func rest(_ now: UInt64) {
         retryAt = now &+ wait
-        wait = min(wait * 2, Self.longestWait)
+        wait = min(wait * 2, Self.maxWait)
     }
 }

@@ -13,7 +13,7 @@ import MoonraftPluginSinks
 package struct FeedPositions: Sendable {
     /// No sink can have this name, because it starts with a dot.
     private static let name = ".positions"
-    private static let maximumBytes = 1 << 20
+    private static let maxBytes = 1 << 20
     private let file: AtomicFile
     private let clusterID: UInt64
 
@@ -27,7 +27,7 @@ package struct FeedPositions: Sendable {
     ///
     /// - Throws: why the file cannot be read.
     package func read() throws(SinkError) -> [String: Int64] {
-        guard let text = try file.read(maximum: Self.maximumBytes) else { return [:] }
+        guard let text = try file.read(maximum: Self.maxBytes) else { return [:] }
         var lines = text.split(separator: "\n")[...]
         let header = lines.popFirst()?.split(separator: " ") ?? []
         guard header.count == 4, header.starts(with: ["moonraft", "feeds", "1"]),

@@ -21,9 +21,9 @@ package final class WriteTimes: Sendable {
 
     /// No sink can have this name, because it starts with a dot.
     private static let name = ".times"
-    private static let maximumBytes = 1 << 20
+    private static let maxBytes = 1 << 20
     /// Rows are thinned out when there are this many.
-    static let maximumRows = 2048
+    static let maxRows = 2048
     /// Adjacent rows are at most this fraction of their age apart.
     private static let resolution = 1.0 / 32
     /// How often the file is written while no revisions are added.
@@ -49,7 +49,7 @@ package final class WriteTimes: Sendable {
     ///
     /// - Throws: why the file cannot be read.
     package func load() throws(SinkError) {
-        guard let text = try file.read(maximum: Self.maximumBytes) else { return }
+        guard let text = try file.read(maximum: Self.maxBytes) else { return }
         var lines = text.split(separator: "\n")[...]
         guard lines.popFirst() == header[...] else { return }
         var rows: [Row] = []
@@ -74,7 +74,7 @@ package final class WriteTimes: Sendable {
                 state.rows[state.rows.count - 1].last = now
             } else {
                 state.rows.append(Row(revision: revision, first: now, last: now))
-                if state.rows.count > Self.maximumRows { Self.thin(&state.rows, now: now) }
+                if state.rows.count > Self.maxRows { Self.thin(&state.rows, now: now) }
             }
         }
     }
@@ -88,7 +88,7 @@ package final class WriteTimes: Sendable {
             kept.append(rows[i])
         }
         // After a clock jump many rows can have the same age.
-        rows = kept.prefix(maximumRows * 3 / 4).reversed()
+        rows = kept.prefix(maxRows * 3 / 4).reversed()
     }
 
     /// Whether no time is known, neither from this run nor from an earlier one in this cluster.

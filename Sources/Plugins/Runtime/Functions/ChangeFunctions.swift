@@ -4,7 +4,7 @@ import MoonraftText
 
 /// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/reference.md). Confined to the VM's thread.
 final class ChangeFunctions {
-    private static let maximumWriters = 8
+    private static let maxWriters = 8
 
     private let context: VMContext
     private let sinks: SinkFunctions
@@ -21,8 +21,8 @@ final class ChangeFunctions {
 
     func open(_ call: HostCall) throws(HostError) {
         let sink = try sinks.place(call)
-        guard writers.count < Self.maximumWriters else {
-            throw HostError("more than \(Self.maximumWriters) writers of changes")
+        guard writers.count < Self.maxWriters else {
+            throw HostError("more than \(Self.maxWriters) writers of changes")
         }
         var hasValues = true
         if !call.isNil(1) {
@@ -38,7 +38,7 @@ final class ChangeFunctions {
     }
 
     /// Writes a batch with all writers. Returns why that failed, or nil.
-    func take(_ events: [HookEvent]) throws(HostError) -> String? {
+    func writeChanges(_ events: [HookEvent]) throws(HostError) -> String? {
         for event in events where event.keyValue != nil || event.type == "gap" {
             var attributes = LineAttributes(time: event.time)
             attributes.id = event.id

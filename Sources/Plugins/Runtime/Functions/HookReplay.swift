@@ -4,7 +4,7 @@
 /// in the next run return them without doing anything.
 package struct HookReplay {
     /// Each lease takes one more run.
-    static let maximumLeases = 16
+    static let maxLeases = 16
 
     /// The lease for which the hook waits.
     package private(set) var wantedLease: Int64?
@@ -46,7 +46,10 @@ package struct HookReplay {
     var hasEffects: Bool { !effects.isEmpty }
 
     /// Begins a run in a new evaluation of the request.
-    mutating func repeatEffects(of earlier: HookReplay) { (effects, repeated) = (earlier.effects, 0) }
+    mutating func repeatEffects(of earlier: HookReplay) {
+        effects = earlier.effects
+        repeated = 0
+    }
 
     /// Begins the next run.
     mutating func restart() {
@@ -75,7 +78,7 @@ package struct HookReplay {
 
     /// Returns false if the hook has asked for too many leases.
     mutating func want(_ id: Int64) -> Bool {
-        guard leases.count < Self.maximumLeases else { return false }
+        guard leases.count < Self.maxLeases else { return false }
         wantedLease = id
         return true
     }

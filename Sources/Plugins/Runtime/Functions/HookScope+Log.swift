@@ -19,11 +19,11 @@ extension HookScope {
         return fields + [("reason", reason)]
     }
 
-    private static let longestKey = 128
+    private static let maxKeyLength = 128
 
     package static func shown(_ key: [UInt8]) -> String {
-        let text = String(decoding: key.prefix(longestKey), as: UTF8.self)
-        return key.count > longestKey ? text + "…" : text
+        let text = String(decoding: key.prefix(maxKeyLength), as: UTF8.self)
+        return key.count > maxKeyLength ? text + "…" : text
     }
 
     /// Shorter values also occur in ordinary words.
@@ -56,9 +56,9 @@ extension HookScope {
     /// Returns false if the hook has read too many values to compare them.
     private func findSecrets(in text: inout SecretText) -> Bool {
         if environment.secrets.isEmpty { return true }
-        if secretsRead.bytes > SecretsRead.maximumBytes { return false }
+        if notes.secretsRead.bytes > SecretsRead.maxBytes { return false }
         for op in request.ops where environment.secrets.cover(op.key, op.rangeEnd) { text.findChunks(of: op.value) }
-        for value in secretsRead.values { text.findChunks(of: value) }
+        for value in notes.secretsRead.values { text.findChunks(of: value) }
         return true
     }
 }

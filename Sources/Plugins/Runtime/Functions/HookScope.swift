@@ -19,10 +19,7 @@ package final class HookScope {
     package var replay = HookReplay()
     /// The result of the last `incr`.
     var sum: Int64 = 0
-    /// Whether the running hook has read the store.
-    var hasRead = false
-    /// Whether the hook has read metadata of the call. Its result is then valid only for this call.
-    var hasReadMetadata = false
+    package var notes = HookNotes()
 
     package var request = PluginRequest(rpc: .range)
     /// Valid during `authn` only.
@@ -35,22 +32,12 @@ package final class HookScope {
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []
 
-    /// Secret values that the running hook has read from the store.
-    var secretsRead = SecretsRead()
-
-    /// From `req:warn` and `req:annotate` of the running hook.
-    package var warnings: [String] = []
-    package var annotations: [(name: String, value: String)] = []
-    /// From `req:require` of the running hook.
-    var requirements: [HookRequirement] = []
     /// Number and bytes of the requirements of earlier hooks for the same request.
     var earlierRequirements = 0
     var earlierRequirementBytes = 0
-    /// The writes that the running hook has added, and the bytes of all added writes of the request.
-    var added: [PluginOp] = []
+    /// The bytes of all added writes of the request.
     var addedBytes = 0
-    /// Why a function has failed the running hook, in words that the client may see.
-    private(set) var refusal: String?
+
     /// Whether the reads of the running hook are tracked.
     var tracksReads = false
     /// The tracked reads of all hooks of the request.
@@ -66,10 +53,6 @@ package final class HookScope {
     /// asked for one. Only a replay sets the first.
     package var hidesValues = false
     package var hasReadHiddenValue = false
-    /// Bytes of keys that setters of the running hook have passed. The view keeps each of them until the request ends,
-    /// even if the next call replaces it.
-    var keyBytesSet = 0
-    static let maximumKeyBytesSet = 16 << 20
 
     /// Size of the keys and values of the request's operations.
     private(set) var requestBytes = 0
@@ -81,6 +64,7 @@ package final class HookScope {
         environment: PluginEnvironment, storeView: (any PluginStoreView)?, isDryRun: Bool = false,
         onSinkRoom: (@Sendable () -> Void)? = nil
     ) {
+        RecordField.declaration
         guard let view = moonraft_view_create() else { preconditionFailure("out of memory for a view") }
         self.view = view
         self.environment = environment
@@ -203,22 +187,14 @@ package final class HookScope {
 
     func clearNotes() {
         replay.clear()
-        keyBytesSet = 0
-        hasRead = false
-        hasReadMetadata = false
-        if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
-        if !warnings.isEmpty { warnings.removeAll() }
-        if !annotations.isEmpty { annotations.removeAll() }
-        if !requirements.isEmpty { requirements.removeAll() }
-        if !added.isEmpty { added.removeAll() }
-        if refusal != nil { refusal = nil }
+        notes.clear()
     }
 
     /// The error of a function for a limit that the script has reached.
     ///
     /// - Parameter detail: only for the script and the log.
     func refuse(_ reason: String, detail: String? = nil) -> HostError {
-        refusal = reason
+        notes.refusal = reason
         return HostError(detail.map { "\(reason): \($0)" } ?? reason)
     }
 
@@ -227,7 +203,7 @@ package final class HookScope {
         if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
         return TrackedStore(
             store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
-            pending: tracksReads ? pending : nil, ops: request.ops, ownWrites: added)
+            pending: tracksReads ? pending : nil, ops: request.ops, ownWrites: notes.added)
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

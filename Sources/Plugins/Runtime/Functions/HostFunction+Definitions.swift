@@ -47,7 +47,8 @@ extension HostFunction {
             Definition(
                 "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
                 returns: ["fun(text: string): string?"], native: true,
-                "A function that returns the error in a JSON document, or nil; path of a field = its type.")
+                "Deprecated: use JSON Schema. A function that returns the error in a JSON document, or nil; path of a field = its type."
+            )
         case .jsonSchema:
             Definition(
                 "json", "schema", .everything,

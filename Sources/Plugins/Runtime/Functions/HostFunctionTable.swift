@@ -29,13 +29,12 @@ package enum HostFunctionTable {
     }
 
     /// A definition with C copies of its names, which are never freed.
-    ///
-    /// `@unchecked Sendable`: nobody writes to the names.
-    private struct Entry: @unchecked Sendable {
+    private struct Entry: Sendable {
         let function: HostFunction
         let definition: HostFunction.Definition
-        let module: UnsafePointer<CChar>
-        let name: UnsafePointer<CChar>
+        // Unsafe: nothing writes to the names.
+        nonisolated(unsafe) let module: UnsafePointer<CChar>
+        nonisolated(unsafe) let name: UnsafePointer<CChar>
     }
 
     private static let entries: [Entry] = HostFunction.allCases.map { function in

@@ -86,7 +86,7 @@ final class HostFunctions {
                 throw HostError("name must be \"authz\" or \"admit_validate\"")
             }
             moonraft_vm_remember(call.vm, hook.rawValue)
-        case .hookRecords: try records.take(call)
+        case .hookRecords: try records.writeRecord(call)
         case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")
         case .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate:
             try TimeFunctions.run(function, call, context.clock)
@@ -127,7 +127,7 @@ final class HostFunctions {
             try RequestFunctions.set(function, call, context)
         case .credentialMetadata:
             let name = try call.string(1, "name")
-            context.scope.hasReadMetadata = true
+            context.scope.notes.hasReadMetadata = true
             if let value = context.scope.metadata.first(where: { $0.name == name })?.value {
                 call.push(value)
             } else {

@@ -15,7 +15,7 @@ enum LeaseFunctions {
         case .absent: call.pushNil()
         case .unknown:
             guard scope.replay.want(id) else {
-                throw HostError("one call asks for at most \(HookReplay.maximumLeases) leases")
+                throw HostError("one call asks for at most \(HookReplay.maxLeases) leases")
             }
             moonraft_vm_stop(call.vm)
         case .found(let lease):

@@ -41,7 +41,7 @@ final class MetricFunctions {
         for i in 0..<labels {
             if call.isString(i + 2) {
                 let bytes = UnsafeRawBufferPointer(
-                    rebasing: try call.bytes(i + 2, "label").prefix(MetricRegistry.maximumLabelBytes))
+                    rebasing: try call.bytes(i + 2, "label").prefix(MetricRegistry.maxLabelBytes))
                 // Labels are UTF-8; 0xff separates them in the key.
                 if bytes.isUTF8 {
                     key.append(contentsOf: bytes)
@@ -50,7 +50,7 @@ final class MetricFunctions {
                 }
             } else {
                 let text = try call.label(i + 2, registry.declarations[index].labels[i])
-                key.append(contentsOf: text.utf8.prefix(MetricRegistry.maximumLabelBytes))
+                key.append(contentsOf: text.utf8.prefix(MetricRegistry.maxLabelBytes))
             }
             key.append(0xFF)
         }

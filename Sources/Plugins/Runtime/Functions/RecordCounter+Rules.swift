@@ -4,7 +4,7 @@ extension RecordCounter {
     package mutating func add(_ rule: LuaValue, metric: Int, _ declaration: MetricDeclaration) throws(HostError) {
         guard let pairs = rule.pairs else { throw HostError("a rule is a table") }
         guard !isFull else {
-            throw HostError("more than \(Self.maximumRules) metrics follow records")
+            throw HostError("more than \(Self.maxRules) metrics follow records")
         }
         var value: RecordRule.Value?
         var labels: [RecordRule.Label] = []
@@ -27,8 +27,8 @@ extension RecordCounter {
                     labels.append(label)
                 }
             case "prefixes":
-                guard let items = pair.value.items, items.count <= Self.maximumPrefixes else {
-                    throw HostError("prefixes must be an array of at most \(Self.maximumPrefixes)")
+                guard let items = pair.value.items, items.count <= Self.maxPrefixes else {
+                    throw HostError("prefixes must be an array of at most \(Self.maxPrefixes)")
                 }
                 for item in items {
                     guard let prefix = item.bytes else { throw HostError("prefixes must be strings") }

@@ -2,7 +2,7 @@ import CMoonraftLua
 
 /// The methods of audit records, and writing them to sinks. Confined to the VM's thread.
 final class RecordFunctions {
-    private static let maximumWriters = 64
+    private static let maxWriters = 64
 
     private struct Writer {
         /// The index of its sink.
@@ -64,11 +64,11 @@ final class RecordFunctions {
 
     func open(_ call: HostCall) throws(HostError) {
         let sink = try sinks.place(call)
-        guard writers.count < Self.maximumWriters else {
-            throw HostError("more than \(Self.maximumWriters) record writers")
+        guard writers.count < Self.maxWriters else {
+            throw HostError("more than \(Self.maxWriters) record writers")
         }
         var options = try RecordOptions(context, hasLevels: true).read(call)
-        options.form.maximumBytes = min(options.form.maximumBytes, sinks.room(sink))
+        options.form.maxBytes = min(options.form.maxBytes, sinks.room(sink))
         writers.append(
             Writer(
                 sink: sink, form: AuditRecordJSON(options: options.form), levels: options.levels, options: options.form)
@@ -116,7 +116,7 @@ final class RecordFunctions {
     /// Processes a record as `init` has declared: writes it with all writers, and counts it.
     ///
     /// - Returns: why it was not written, or nil.
-    func take(_ record: AuditRecord, _ call: HostCall? = nil) throws(HostError) -> String? {
+    func writeRecord(_ record: AuditRecord, _ call: HostCall? = nil) throws(HostError) -> String? {
         if metrics.followsRecords {
             let work = metrics.count(record)
             call?.charge(20 + work / 4)
@@ -141,8 +141,8 @@ final class RecordFunctions {
     var levels: [AuditLevels]? { metrics.followsRecords ? nil : writers.map(\.levels) }
 
     /// `hook.records`, when a script calls it.
-    func take(_ call: HostCall) throws(HostError) {
+    func writeRecord(_ call: HostCall) throws(HostError) {
         guard call.isHandle(0, MOONRAFT_HANDLE_REC) else { throw HostError("rec must be a record") }
-        sinks.report(try take(try record(), call), call)
+        sinks.report(try writeRecord(try record(), call), call)
     }
 }

@@ -1,6 +1,6 @@
 /// Reads the options of `rec:json` and `sink:records` (docs/plugins/reference.md#functions).
 struct RecordOptions {
-    private static let maximumRules = 256
+    private static let maxRules = 256
 
     private let context: VMContext
     /// Whether levels may depend on the record.
@@ -36,14 +36,14 @@ struct RecordOptions {
                 guard let bytes = pair.value.integer, AuditJSONOptions.sizes.contains(Int(bytes)) else {
                     throw HostError("max_bytes must be 2 KiB to 4 MiB")
                 }
-                form.maximumBytes = Int(bytes)
+                form.maxBytes = Int(bytes)
             case "key_hash": form.hashedPrefixes = try Self.prefixes(pair.value, "key_hash")
             case "extra":
                 guard let pairs = pair.value.pairs else { throw HostError("extra must be a table") }
                 form.extra = pairs
             case "rules" where hasLevels:
-                guard let items = pair.value.items, items.count <= Self.maximumRules else {
-                    throw HostError("rules must be an array of at most \(Self.maximumRules)")
+                guard let items = pair.value.items, items.count <= Self.maxRules else {
+                    throw HostError("rules must be an array of at most \(Self.maxRules)")
                 }
                 for item in items { rules.append(try Self.rule(item)) }
             default: throw HostError("unknown option \(pair.key.described)")

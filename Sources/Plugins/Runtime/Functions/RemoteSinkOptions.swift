@@ -76,13 +76,13 @@ struct RemoteSinkOptions {
         var facility: Int64 = 16
         var severity: Int64 = 6
         var program = "moonraft"
-        var maximumBytes = SyslogFormat.standardBytes
+        var maxBytes = SyslogFormat.standardBytes
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "syslog", "name": break
             case "facility": facility = try Self.place(pair, in: SyslogFormat.facilities)
             case "severity": severity = try Self.place(pair, in: SyslogFormat.severities)
-            case "max_message": maximumBytes = Int(try Self.number(pair, SyslogFormat.sizes))
+            case "max_message": maxBytes = Int(try Self.number(pair, SyslogFormat.sizes))
             case "program": program = try Self.string(pair)
             default: try common(pair, &target.delivery)
             }
@@ -90,7 +90,7 @@ struct RemoteSinkOptions {
         let isLocal = if case .unix = target.transport { true } else { false }
         let form = SyslogFormat(
             facility: facility, severity: severity, program: program, messageID: context.plugin.id, isLocal: isLocal,
-            maximumBytes: maximumBytes)
+            maxBytes: maxBytes)
         var isSecure = false
         if case .tcp(_, _, true) = target.transport { isSecure = true }
         try check(&target.delivery, isSecure: isSecure)
@@ -122,7 +122,7 @@ struct RemoteSinkOptions {
         switch pair.key.string {
         case "timeout": delivery.timeout = try Self.seconds(pair, 0.1...300)
         case "give_up": delivery.patience = try Self.seconds(pair, 0...1e9)
-        case "max_bytes": delivery.maximumSpool = Int(try Self.number(pair, 1 << 20...1 << 40))
+        case "max_bytes": delivery.maxSpool = Int(try Self.number(pair, 1 << 20...1 << 40))
         case "ca": delivery.tls.authorities = try file(pair)
         case "certificate": delivery.tls.certificate = try file(pair)
         case "key": delivery.tls.key = try file(pair)

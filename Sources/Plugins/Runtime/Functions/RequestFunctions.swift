@@ -4,20 +4,20 @@ import MoonraftText
 /// The methods of requests and their operations.
 enum RequestFunctions {
     static func warn(_ call: HostCall, _ context: VMContext) throws(HostError) {
-        guard context.scope.warnings.count < 8 else { throw HostError("more than 8 warnings") }
-        context.scope.warnings.append(context.scope.withoutValues(try call.string(1, "text")).cut(to: 256))
+        guard context.scope.notes.warnings.count < 8 else { throw HostError("more than 8 warnings") }
+        context.scope.notes.warnings.append(context.scope.withoutValues(try call.string(1, "text")).cut(to: 256))
     }
 
     static func annotate(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let name = try call.string(1, "name").cut(to: 256)
         let value = context.scope.withoutValues(try call.label(2, "value")).cut(to: 256)
         // Names are the keys of an object in audit records, so they must be unique.
-        if let same = context.scope.annotations.firstIndex(where: { $0.name == name }) {
-            context.scope.annotations[same].value = value
+        if let same = context.scope.notes.annotations.firstIndex(where: { $0.name == name }) {
+            context.scope.notes.annotations[same].value = value
             return
         }
-        guard context.scope.annotations.count < 16 else { throw HostError("more than 16 annotations") }
-        context.scope.annotations.append((name, value))
+        guard context.scope.notes.annotations.count < 16 else { throw HostError("more than 16 annotations") }
+        context.scope.notes.annotations.append((name, value))
     }
 
     /// The index of the operation whose method is called. It must be one that can run.
@@ -43,10 +43,10 @@ enum RequestFunctions {
         }
         // Each setter makes the view copy the op's keys again.
         let isKey = function == .opSetKey || function == .opSetRangeEnd
-        scope.keyBytesSet += scope.request.ops[index].key.count + scope.request.ops[index].rangeEnd.count
-        if isKey && call.isString(1) { scope.keyBytesSet += try call.bytes(1, "key").count }
-        guard scope.keyBytesSet <= HookScope.maximumKeyBytesSet else {
-            throw HostError("one call sets at most \(HookScope.maximumKeyBytesSet >> 20) MiB of keys")
+        scope.notes.keyBytesSet += scope.request.ops[index].key.count + scope.request.ops[index].rangeEnd.count
+        if isKey && call.isString(1) { scope.notes.keyBytesSet += try call.bytes(1, "key").count }
+        guard scope.notes.keyBytesSet <= HookNotes.maxKeyBytesSet else {
+            throw HostError("one call sets at most \(HookNotes.maxKeyBytesSet >> 20) MiB of keys")
         }
         switch function {
         case .opSetValue:
@@ -78,7 +78,8 @@ enum RequestFunctions {
             scope.request.ops[index].limit = limit
         }
         // No user's permissions cover an added write, so the manifests must.
-        let (key, end) = (scope.request.ops[index].key, scope.request.ops[index].rangeEnd)
+        let key = scope.request.ops[index].key
+        let end = scope.request.ops[index].rangeEnd
         if isKey, let author = before.author, !author.mayWrite(key, end), !context.plugin.author.mayWrite(key, end) {
             scope.request.ops[index] = before
             throw scope.refuse("it moves a write of \(author.id) outside its prefixes", detail: HookScope.shown(key))

@@ -4,8 +4,8 @@ import MoonraftStateMachine
 
 /// `req:require` and `op:require`. Reads the table of a requirement.
 enum RequirementFunctions {
-    static let maximumAlternatives = 16
-    private static let longestText = 512
+    static let maxAlternatives = 16
+    private static let maxTextLength = 512
 
     // The names of fields, for `plugin check`.
     static let ownFields = ["text", "code", "any"]
@@ -38,7 +38,7 @@ enum RequirementFunctions {
             switch pair.key.string {
             case "text":
                 guard let text = pair.value.string else { throw HostError("text must be a string") }
-                requirement.text = scope.withoutValues(text).cut(to: longestText)
+                requirement.text = scope.withoutValues(text).cut(to: maxTextLength)
             case "code":
                 let code = RPCCode.ofAdmissionHooks.first { $0.luaName == pair.value.string }
                 guard let code else { throw HostError("\(pair.value.described) is not a code that a hook may use") }
@@ -52,8 +52,8 @@ enum RequirementFunctions {
         guard !requirement.text.isEmpty else { throw HostError(noText) }
         if let alternatives {
             guard own.isEmpty else { throw HostError("\(own[0].key.described) must be inside any") }
-            guard (1...maximumAlternatives).contains(alternatives.count) else {
-                throw HostError("any has from 1 to \(maximumAlternatives) conditions")
+            guard (1...maxAlternatives).contains(alternatives.count) else {
+                throw HostError("any has from 1 to \(maxAlternatives) conditions")
             }
             for item in alternatives {
                 guard let pairs = item.pairs else { throw HostError("any must be an array of conditions") }
@@ -64,15 +64,15 @@ enum RequirementFunctions {
         }
         call.charge(50 * requirement.alternatives.count)
         // A hook often sets the same requirement for several operations.
-        if scope.requirements.contains(requirement) { return }
-        guard scope.earlierRequirements + scope.requirements.count < Requirement.maximumCount else {
-            throw HostError("a request has at most \(Requirement.maximumCount) requirements")
+        if scope.notes.requirements.contains(requirement) { return }
+        guard scope.earlierRequirements + scope.notes.requirements.count < Requirement.maxCount else {
+            throw HostError("a request has at most \(Requirement.maxCount) requirements")
         }
-        let bytes = scope.requirements.reduce(scope.earlierRequirementBytes + requirement.bytes) { $0 + $1.bytes }
-        guard bytes <= Requirement.maximumBytes else {
-            throw HostError("the requirements of a request have at most \(Requirement.maximumBytes >> 10) KiB")
+        let bytes = scope.notes.requirements.reduce(scope.earlierRequirementBytes + requirement.bytes) { $0 + $1.bytes }
+        guard bytes <= Requirement.maxBytes else {
+            throw HostError("the requirements of a request have at most \(Requirement.maxBytes >> 10) KiB")
         }
-        scope.requirements.append(requirement)
+        scope.notes.requirements.append(requirement)
     }
 
     // MARK: - Conditions
@@ -113,7 +113,8 @@ enum RequirementFunctions {
                 guard let found = pair.value.string.flatMap({ results[$0] }) else {
                     throw HostError("result must be \"=\", \"!=\", \">\" or \"<\"")
                 }
-                (result, hasResult) = (found, true)
+                result = found
+                hasResult = true
             case "exists":
                 guard let exists = pair.value.boolean else { throw HostError("exists must be true or false") }
                 tests.append(.exists(exists))

@@ -3,14 +3,14 @@ import Glibc
 /// Secret values that a hook has read from the store.
 struct SecretsRead {
     /// Beyond this many bytes, values are no longer kept, and the hook's messages are omitted.
-    static let maximumBytes = 4 << 20
+    static let maxBytes = 4 << 20
 
     private(set) var values: [[UInt8]] = []
     private(set) var bytes = 0
 
     mutating func add(_ value: [UInt8]) {
         bytes += value.count
-        if bytes <= Self.maximumBytes { values.append(value) }
+        if bytes <= Self.maxBytes { values.append(value) }
     }
 }
 

@@ -5,7 +5,7 @@ import MoonraftText
 
 /// `sink.open` and the lines that hooks write. Confined to the VM's thread.
 package final class SinkFunctions {
-    private static let maximumSinks = 8
+    private static let maxSinks = 8
 
     private let context: VMContext
     private struct Opened {
@@ -44,7 +44,7 @@ package final class SinkFunctions {
     }
 
     func open(_ call: HostCall) throws(HostError) {
-        guard sinks.count < Self.maximumSinks else { throw HostError("more than \(Self.maximumSinks) sinks") }
+        guard sinks.count < Self.maxSinks else { throw HostError("more than \(Self.maxSinks) sinks") }
         let (options, form) = try self.options(call.any(0))
         guard !sinks.contains(where: { $0.options.path == options.path }) else {
             throw HostError("the sink \(options.path) is already open")
@@ -118,13 +118,13 @@ package final class SinkFunctions {
             case "path": break
             case "max_bytes":
                 guard let bytes = value.integer, (1024...(1 << 40)).contains(bytes) else { throw bad("1 KiB to 1 TiB") }
-                options.maximumBytes = Int(bytes)
+                options.maxBytes = Int(bytes)
             case "max_age":
                 guard let age = value.number, age >= 0 else { throw bad("seconds, not negative") }
-                options.maximumAge = age
+                options.maxAge = age
             case "max_files":
                 guard let files = value.integer, (0...10_000).contains(files) else { throw bad("0 to 10000") }
-                options.maximumFiles = Int(files)
+                options.maxFiles = Int(files)
             case "mode":
                 guard let text = value.string, let mode = UInt32(text, radix: 8), mode & ~0o666 == 0 else {
                     throw bad("an octal string such as \"0600\", without execute bits")

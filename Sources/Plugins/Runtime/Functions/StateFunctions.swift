@@ -3,8 +3,8 @@ enum StateFunctions {
     static func run(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let state = context.plugin.state else { throw HostError("this plugin has no state") }
         let key = try call.array(0, "key")
-        guard (1...PluginStore.maximumKeyBytes).contains(key.count) else {
-            throw HostError("a key of the state has 1 to \(PluginStore.maximumKeyBytes) bytes")
+        guard (1...PluginStore.maxKeyBytes).contains(key.count) else {
+            throw HostError("a key of the state has 1 to \(PluginStore.maxKeyBytes) bytes")
         }
         let isKept: Bool
         switch function {
@@ -14,8 +14,8 @@ enum StateFunctions {
             switch value {
             case .null, .integer, .number, .boolean: break
             case .string(var bytes):
-                guard bytes.count <= PluginStore.maximumValueBytes else {
-                    throw HostError("a value of the state has at most \(PluginStore.maximumValueBytes) bytes")
+                guard bytes.count <= PluginStore.maxValueBytes else {
+                    throw HostError("a value of the state has at most \(PluginStore.maxValueBytes) bytes")
                 }
                 // The state is a file.
                 if context.scope.removeSecrets(from: &bytes) { value = .string(bytes) }
@@ -32,7 +32,7 @@ enum StateFunctions {
             isKept = sum.isKept
         }
         guard isKept else {
-            throw HostError("the state would have more than \(DurableState.maximumBytes >> 10) KiB")
+            throw HostError("the state would have more than \(DurableState.maxBytes >> 10) KiB")
         }
     }
 }

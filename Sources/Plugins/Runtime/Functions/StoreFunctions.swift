@@ -4,14 +4,14 @@ import MoonraftStateMachine
 
 /// `store.*`, the table that the VMs of a binding share, and `kv.*`, the node's keys.
 enum StoreFunctions {
-    static let maximumRangeKeys = TrackedStore.maximumRangeKeys
-    static let maximumCount = 100_000
+    static let maxRangeKeys = TrackedStore.maxRangeKeys
+    static let maxCount = 100_000
 
     static func store(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let now = context.clock.monotonic()
         let key = try call.array(0, "key")
-        guard key.count <= PluginStore.maximumKeyBytes else {
-            throw HostError("a store key has at most \(PluginStore.maximumKeyBytes) bytes")
+        guard key.count <= PluginStore.maxKeyBytes else {
+            throw HostError("a store key has at most \(PluginStore.maxKeyBytes) bytes")
         }
         let shared = context.plugin.shared.store
         let store = context.scope.isDryRun ? shared.copy(of: key, now: now) : shared
@@ -29,8 +29,8 @@ enum StoreFunctions {
             switch value {
             case .integer, .number, .boolean: break
             case .string(let bytes):
-                guard bytes.count <= PluginStore.maximumValueBytes else {
-                    throw HostError("a store value has at most \(PluginStore.maximumValueBytes) bytes")
+                guard bytes.count <= PluginStore.maxValueBytes else {
+                    throw HostError("a store value has at most \(PluginStore.maxValueBytes) bytes")
                 }
             default: throw HostError("a store value is a string, number or boolean")
             }
@@ -48,8 +48,8 @@ enum StoreFunctions {
     /// `limit.take`
     static func take(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let key = try call.bytes(0, "key")
-        guard key.count <= PluginStore.maximumKeyBytes else {
-            throw HostError("the key of a limit has at most \(PluginStore.maximumKeyBytes) bytes")
+        guard key.count <= PluginStore.maxKeyBytes else {
+            throw HostError("the key of a limit has at most \(PluginStore.maxKeyBytes) bytes")
         }
         let limit = try call.integer(1, "per_second")
         guard (1...1_000_000_000).contains(limit) else { throw HostError("per_second must be from 1 to 1,000,000,000") }
@@ -67,7 +67,7 @@ enum StoreFunctions {
 
     static func kv(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let store = context.scope.storeView else { throw HostError("the store cannot be read here") }
-        context.scope.hasRead = true
+        context.scope.notes.hasRead = true
         let read = try prepare(function, call, context)
         do throws(TrackedStore.Failure) {
             try read(context.scope.trackedStore(store, for: context.plugin))
@@ -75,10 +75,10 @@ enum StoreFunctions {
             switch error {
             case .needsAppliedState: moonraft_vm_stop(call.vm)
             case .tooManyReads:
-                throw context.scope.refuse("it reads more than \(Additions.maximumReads) keys and ranges")
-            case .rangeTooWide: throw HostError("the range has more than \(maximumCount) keys")
+                throw context.scope.refuse("it reads more than \(Additions.maxReads) keys and ranges")
+            case .rangeTooWide: throw HostError("the range has more than \(maxCount) keys")
             case .compareTooWide:
-                throw HostError("the branch depends on a compare of more than \(maximumRangeKeys) keys")
+                throw HostError("the branch depends on a compare of more than \(maxRangeKeys) keys")
             }
         }
         // A hook must not take a damaged key for a missing one.
@@ -90,7 +90,7 @@ enum StoreFunctions {
         -> (TrackedStore) throws(TrackedStore.Failure) -> Void
     {
         // Each read looks through the writes that the script has added.
-        if function != .kvRevision && function != .kvAge { call.charge(50 + context.scope.added.count / 8) }
+        if function != .kvRevision && function != .kvAge { call.charge(50 + context.scope.notes.added.count / 8) }
         switch function {
         case .kvRevision: return { call.push($0.revision) }
         case .opWillRun:
@@ -123,22 +123,22 @@ enum StoreFunctions {
                 throw HostError("order must be one of \(known)")
             }
             return { store throws(TrackedStore.Failure) in
-                let count = try store.count(query.key, query.end, limit: maximumCount + 1)
-                guard count <= maximumCount else { throw .rangeTooWide }
+                let count = try store.count(query.key, query.end, limit: maxCount + 1)
+                guard count <= maxCount else { throw .rangeTooWide }
                 call.charge(count)
                 let isDescending = call.any(2) == .boolean(true)
                 let found = try store.first(query.key, query.end, of: count, by: order, descending: isDescending)
                 if let found { call.push(encoded: encode(found, keysOnly: true, context)) } else { call.pushNil() }
             }
         case .kvCount:
-            let query = try query(call.any(0), defaultLimit: maximumCount, maximum: maximumCount)
+            let query = try query(call.any(0), defaultLimit: maxCount, maximum: maxCount)
             return { store throws(TrackedStore.Failure) in
                 let count = try store.count(query.key, query.end, limit: query.limit)
                 call.charge(max(0, count) / 8)
                 call.push(Int64(count))
             }
         default:
-            let query = try query(call.any(0), defaultLimit: maximumRangeKeys, maximum: maximumRangeKeys)
+            let query = try query(call.any(0), defaultLimit: maxRangeKeys, maximum: maxRangeKeys)
             return { store throws(TrackedStore.Failure) in
                 let (keys, more) = try store.range(query.key, query.end, limit: query.limit, keysOnly: query.keysOnly)
                 call.charge(keys.count * 10)

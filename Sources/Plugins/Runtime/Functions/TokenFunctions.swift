@@ -4,9 +4,9 @@ import MoonraftCryptography
 
 /// `jwt.*` and bcrypt. Confined to the VM's thread.
 final class TokenFunctions {
-    static let maximumBcryptCost = 14
-    static let maximumBcryptCalls = 2
-    private static let maximumKeySets = 64
+    static let maxBcryptCost = 14
+    static let maxBcryptCalls = 2
+    private static let maxKeySets = 64
 
     private let context: VMContext
     /// The key sets that scripts hold, by handle number from 1.
@@ -20,7 +20,7 @@ final class TokenFunctions {
     func beginCall() { bcryptCalls = 0 }
 
     func keys(_ call: HostCall) throws(HostError) {
-        guard keySets.count < Self.maximumKeySets else { throw HostError("more than \(Self.maximumKeySets) key sets") }
+        guard keySets.count < Self.maxKeySets else { throw HostError("more than \(Self.maxKeySets) key sets") }
         var algorithms: Set<JWTAlgorithm>?
         if !call.isNil(1) {
             guard let pairs = call.any(1).pairs else { throw HostError("options must be a table") }
@@ -98,7 +98,7 @@ final class TokenFunctions {
                 options.leeway = leeway
             case "max_age":
                 guard let age = pair.value.number else { throw HostError("max_age must be a number of seconds") }
-                options.maximumAge = age
+                options.maxAge = age
             case "require":
                 options.required = try strings(pair.value, "require must be an array of claim names")
             default: throw HostError("unknown option \(pair.key.described)")
@@ -122,15 +122,15 @@ final class TokenFunctions {
         let hash = try call.string(1, "hash")
         guard context.role == .worker else { throw HostError("bcrypt is not available on an event loop") }
         bcryptCalls += 1
-        guard bcryptCalls <= Self.maximumBcryptCalls else {
-            throw HostError("more than \(Self.maximumBcryptCalls) bcrypt checks in a call")
+        guard bcryptCalls <= Self.maxBcryptCalls else {
+            throw HostError("more than \(Self.maxBcryptCalls) bcrypt checks in a call")
         }
         let parts = hash.split(separator: "$", omittingEmptySubsequences: false)
         guard parts.count == 4, hash.utf8.count == 60, let cost = Int(parts[2]) else {
             throw HostError("the hash is not a bcrypt hash")
         }
-        guard cost <= Self.maximumBcryptCost else {
-            throw HostError("the hash has cost \(cost); the highest that is checked is \(Self.maximumBcryptCost)")
+        guard cost <= Self.maxBcryptCost else {
+            throw HostError("the hash has cost \(cost); the highest that is checked is \(Self.maxBcryptCost)")
         }
         // A password with a zero byte matches nothing: bcrypt would stop reading there.
         guard !password.contains(0) else { return call.push(false) }

@@ -43,7 +43,7 @@ package final class VMContext {
     /// Whether the scripts may read the value of a key. A secret one is recorded, so it can be redacted from messages.
     func mayRead(_ kv: PluginKeyValue) -> Bool {
         if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(kv.key) { return true }
-        if role != .events { scope.secretsRead.add(kv.value) }
+        if role != .events { scope.notes.secretsRead.add(kv.value) }
         return role != .events
     }
 

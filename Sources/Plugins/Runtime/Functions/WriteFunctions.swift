@@ -5,9 +5,9 @@ import MoonraftStateMachine
 /// returned without an error.
 enum WriteFunctions {
     /// The keys and values that plugins add to one request, in bytes.
-    static let maximumBytes = 1 << 20
+    static let maxBytes = 1 << 20
     /// The longest lifetime of a key, a hundred years.
-    static let maximumTTLSeconds: Int64 = 100 * 365 * 86_400
+    static let maxTTLSeconds: Int64 = 100 * 365 * 86_400
 
     static func add(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
@@ -40,15 +40,15 @@ enum WriteFunctions {
 
     private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
         let earlier = scope.request.added
-        guard earlier.count + scope.added.count < Additions.maximumWrites else {
-            throw scope.refuse("it adds more than \(Additions.maximumWrites) writes to one request")
+        guard earlier.count + scope.notes.added.count < Additions.maxWrites else {
+            throw scope.refuse("it adds more than \(Additions.maxWrites) writes to one request")
         }
-        if scope.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
-        guard scope.addedBytes + op.bytes <= maximumBytes else {
-            throw scope.refuse("it adds more than \(maximumBytes >> 20) MiB to one request")
+        if scope.notes.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
+        guard scope.addedBytes + op.bytes <= maxBytes else {
+            throw scope.refuse("it adds more than \(maxBytes >> 20) MiB to one request")
         }
         scope.addedBytes += op.bytes
-        scope.added.append(op)
+        scope.notes.added.append(op)
     }
 
     private static func value(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {
@@ -75,8 +75,8 @@ enum WriteFunctions {
     }
 
     static func ttl(_ seconds: Int64?) throws(HostError) -> Int64 {
-        guard let seconds, (1...maximumTTLSeconds).contains(seconds) else {
-            throw HostError("a ttl is a whole number of seconds from 1 to \(maximumTTLSeconds)")
+        guard let seconds, (1...maxTTLSeconds).contains(seconds) else {
+            throw HostError("a ttl is a whole number of seconds from 1 to \(maxTTLSeconds)")
         }
         return seconds
     }

@@ -91,7 +91,7 @@ extension HookChain {
             case .table(let value):
                 // The store may change at any moment, so an identity that depends on it is only kept if the plugin asks
                 // for it.
-                let (identity, cacheSeconds) = try Self.identity(value, request, cached: scope.hasRead ? 0 : 60)
+                let (identity, cacheSeconds) = try Self.identity(value, request, cached: scope.notes.hasRead ? 0 : 60)
                 let now = clock.now()
                 if let expires = identity.expires, expires <= now {
                     throw PluginVM.Failure(kind: .result, message: "the identity has already expired")
@@ -99,7 +99,7 @@ extension HookChain {
                 note(plugin, .authn, .allow, vm: vm)
                 foundIdentity = identity
                 guard enforced else { return nil }
-                if let cacheKey, cacheSeconds > 0, !scope.hasReadMetadata {
+                if let cacheKey, cacheSeconds > 0, !scope.notes.hasReadMetadata {
                     identityHolds = min(now + cacheSeconds, identity.expires ?? .infinity)
                     tokens.keep(
                         cacheKey, identity, until: identityHolds, now: now,

@@ -17,8 +17,15 @@ extension HookChain {
             return (.deny(RPCStatus(.notFound, "moonraft: there is no \(script.hook.name) \"\(name)\"")), nil)
         }
         start = .first
-        (scope.request, scope.script, scope.scriptResult, scope.isChanged) = (request, script, nil, false)
-        defer { (scope.request.ops, scope.script, scope.scriptResult) = ([], nil, nil) }
+        scope.request = request
+        scope.script = script
+        scope.scriptResult = nil
+        scope.isChanged = false
+        defer {
+            scope.request.ops = []
+            scope.script = nil
+            scope.scriptResult = nil
+        }
         scope.show(identity)
         var warnings: [String] = []
         discardedOps = nil
@@ -44,7 +51,8 @@ extension HookChain {
     ) -> (decision: Decision, result: [UInt8]?) {
         beginRequest()
         var decision: Decision = .allow
-        var (warnings, result) = ([String](), [UInt8]?.none)
+        var warnings = [String]()
+        var result = [UInt8]?.none
         func continues(_ next: Decision) -> Bool {
             decision = next
             guard case .allow(let more) = next else { return false }
@@ -65,18 +73,18 @@ extension HookChain {
 
     /// Why a script that has returned has no valid result.
     private func rejection(of script: ScriptCall, by plugin: LoadedPlugin, _ warnings: [String]) -> RPCStatus? {
-        if script.hook == .timer, scope.scriptResult?.count ?? 0 > TimerState.maximumCursorBytes {
-            let limit = TimerState.maximumCursorBytes
-            return RPCStatus(.failedPrecondition, "plugin \(plugin.id): a cursor has at most \(limit) bytes")
+        if script.hook == .timer, scope.scriptResult?.count ?? 0 > TimerState.maxCursorBytes {
+            let limit = TimerState.maxCursorBytes
+            return RPCStatus(.failedPrecondition, plugin: plugin.id, "a cursor has at most \(limit) bytes")
         }
         guard let discarded = discardedOps?.count(where: { $0.author != nil }), plugin.mode != .enforce else {
             return nil
         }
         let text =
-            "\(script.function) would make \(Self.writes(discarded)), but the plugin is in mode \(plugin.mode.rawValue)"
+            "\(script.function) would make \(Ruling.writes(discarded)), but the plugin is in mode \(plugin.mode.rawValue)"
         if script.hook == .procedure {
             // A client that does not read warnings would believe that the call had taken effect.
-            return RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(text)")
+            return RPCStatus(.failedPrecondition, plugin: plugin.id, text)
         }
         plugin.logBounded(.info, "would write", [("hook", script.hook.name), ("reason", text)])
         // The next step would find the same keys.

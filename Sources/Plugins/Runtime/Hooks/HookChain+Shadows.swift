@@ -77,7 +77,8 @@ extension HookChain {
         for (shadow, result) in responses {
             guard let result, result.differs(from: own) else { continue }
             shadow.vm.counters.differed(hook)
-            let (original, text) = (own.described(besides: result), result.described(besides: own))
+            let original = own.described(besides: result)
+            let text = result.described(besides: own)
             shadow.plugin.differed(
                 hook, request: scope.described(hook, ""), original: original,
                 own: text == original ? "\(text), but with other content" : text)

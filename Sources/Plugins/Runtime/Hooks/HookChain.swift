@@ -162,7 +162,11 @@ package final class HookChain {
     ///   - pending: the writes that tracked reads see besides the applied ones.
     ///   - earlier: from the previous evaluation of this request.
     package func beginRequest(hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil) {
-        if set.tracksReads { (scope.reads, scope.pending, sideEffects) = (nil, pending, earlier ?? SideEffects()) }
+        if set.tracksReads {
+            scope.reads = nil
+            scope.pending = pending
+            sideEffects = earlier ?? SideEffects()
+        }
         scope.hasReadIndex = hasReadIndex
         resumed = nil
         start = .first
@@ -273,79 +277,86 @@ package final class HookChain {
     func runOne(
         _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String]
     ) -> Decision? {
-        let plugin = link.plugin
-        let vm = link.vm
-        let isOpen = link.isOpen
         scope.clearNotes()
-        if isOpen && !link.breaker.allows(now: clock.monotonic()) {
-            vm.counters.skipped(hook)
-            note(plugin, hook, .skipped, vm: nil, text: "circuit breaker open")
+        if link.isOpen && !link.breaker.allows(now: clock.monotonic()) {
+            link.vm.counters.skipped(hook)
+            note(link.plugin, hook, .skipped, vm: nil, text: "circuit breaker open")
             return nil
         }
-        if var replay = resumed {
+        if var replay = resumed.take() {
             replay.restart()
             scope.replay = replay
-            resumed = nil
         }
         let mayChange = HookSet.writing.contains(hook)
         let before = mayChange ? scope.request.ops : []
-        let changedBefore = scope.isChanged
-        scope.isChanged = false
-        var restores = false
+        let wasChanged = exchange(&scope.isChanged, with: false)
+        var keepsChanges = false
         defer {
-            if mayChange && restores && scope.isChanged {
-                discardedOps = scope.request.ops
-                scope.request.ops = before
+            if mayChange && !keepsChanges && scope.isChanged {
+                discardedOps = exchange(&scope.request.ops, with: before)
                 scope.showOps()
-                scope.isChanged = changedBefore
-            } else {
-                scope.isChanged = scope.isChanged || changedBefore
+                scope.isChanged = false
             }
+            scope.isChanged = scope.isChanged || wasChanged
         }
+        guard let outcome = outcome(of: hook, link) else {
+            stop = Position(hook: hook, index: position, warnings: warnings)
+            if scope.replay.wantedLease != nil { return .wait(for: .lease) }
+            return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
+        }
+        switch outcome {
+        case .allowed: keepRequirements(of: link, hook)
+        case .rejected, .failed: if restsOnPendingWrites(link.plugin) { return .wait(for: .appliedState) }
+        }
+        if case .failed(_, _, isExcused: true) = outcome { link.breaker.failed(now: clock.monotonic()) }
+        let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
+        keepsChanges = ruling.keepsChanges
+        carryOut(ruling, hook, link, &warnings)
+        return ruling.denial.map(Decision.deny)
+    }
+
+    /// Calls a hook. Nil if it was stopped, and must run again after a wait.
+    private func outcome(of hook: PluginHook, _ link: Link) -> HookOutcome? {
         do throws(PluginVM.Failure) {
             let result = try call(hook, link)
-            if case .stopped = result {
-                restores = true
-                stop = Position(hook: hook, index: position, warnings: warnings)
-                if scope.replay.wantedLease != nil { return .wait(for: .lease) }
-                return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
-            }
-            if isOpen { link.breaker.succeeded() }
-            guard case .rejected = result else {
-                restores = plugin.mode != .enforce
-                if !scope.added.isEmpty { keepAddedWrites(of: plugin, &warnings) }
-                if plugin.mode != .audit && plugin.mode != .shadow && !scope.warnings.isEmpty {
-                    warnings.append(contentsOf: scope.warnings.map { "\(plugin.id): \($0)" })
-                }
-                if !scope.requirements.isEmpty {
-                    requirements += scope.requirements.map {
-                        RequestRequirements.Item(requirement: $0, plugin: plugin, hook: hook, counters: vm.counters)
-                    }
-                }
-                note(plugin, hook, mayChange && scope.isChanged ? .changed : .allow, vm: vm)
-                return nil
-            }
-            restores = true
-            if restsOnPendingWrites(plugin) { return .wait(for: .appliedState) }
-            return try rejected(hook, plugin, vm, &warnings)
+            if case .stopped = result { return nil }
+            if link.isOpen { link.breaker.succeeded() }
+            if case .rejected = result { return try rejection(by: hook, link.vm) }
+            if !scope.notes.added.isEmpty { appendAddedWrites() }
+            return .allowed(
+                isChanged: HookSet.writing.contains(hook) && scope.isChanged, addedWrites: scope.notes.added.count)
         } catch {
-            restores = true
-            if restsOnPendingWrites(plugin) { return .wait(for: .appliedState) }
             // A malformed rejection still rejects. It neither allows the request nor opens the breaker.
-            let isExcused = isOpen && !error.isRejection
-            if isExcused { link.breaker.failed(now: clock.monotonic()) }
-            let text = scope.withoutValues("\(error.kind.name): \(error.message)")
-            note(plugin, hook, .error, vm: vm, text: text)
-            guard !isExcused, isBinding(hook, plugin) else {
-                if plugin.mode == .warn {
-                    warn("policy could not be evaluated", hook, vm, &warnings)
-                }
-                return nil
-            }
-            vm.counters.denied(hook)
-            log("request rejected", plugin, hook, text)
-            if hook == .authz { return .deny(.permissionDenied) }
-            return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(shown(error, hook, plugin))"))
+            return .failed(
+                detail: scope.withoutValues("\(error.kind.name): \(error.message)"),
+                summary: shown(error, hook, link.plugin), isExcused: link.isOpen && !error.isRejection)
+        }
+    }
+
+    private func carryOut(_ ruling: Ruling, _ hook: PluginHook, _ link: Link, _ warnings: inout [String]) {
+        let plugin = link.plugin
+        switch ruling.counter {
+        case .denied: link.vm.counters.denied(hook)
+        case .warned: link.vm.counters.warned(hook)
+        case nil: break
+        }
+        if let warning = ruling.warning {
+            warnings.append("\(plugin.id): \(warning)")
+            if ruling.summarizesWarning { plugin.shared.warned(warning, now: clock.monotonic()) }
+        }
+        if ruling.showsHookWarnings, !scope.notes.warnings.isEmpty {
+            warnings += scope.notes.warnings.map { "\(plugin.id): \($0)" }
+        }
+        if let message = ruling.logMessage {
+            plugin.logBounded(.warning, message, scope.described(hook, ruling.reason))
+        }
+        note(plugin, hook, ruling.verdict, vm: link.vm, text: ruling.reason)
+    }
+
+    private func keepRequirements(of link: Link, _ hook: PluginHook) {
+        if scope.notes.requirements.isEmpty { return }
+        requirements += scope.notes.requirements.map {
+            RequestRequirements.Item(requirement: $0, plugin: link.plugin, hook: hook, counters: link.vm.counters)
         }
     }
 
@@ -376,37 +387,27 @@ package final class HookChain {
 
     /// Appends the writes that a hook has added. The hook itself never sees them as operations, so it cannot trigger
     /// itself.
-    private func keepAddedWrites(of plugin: LoadedPlugin, _ warnings: inout [String]) {
-        if plugin.mode == .warn { warnings.append("\(plugin.id): would add \(Self.writes(scope.added.count))") }
-        scope.request.ops += scope.added
+    private func appendAddedWrites() {
+        scope.request.ops += scope.notes.added
         scope.isChanged = true
         scope.showOps()
     }
-
-    static func writes(_ count: Int) -> String { count == 1 ? "1 write" : "\(count) writes" }
 
     /// Whether a rejection or failure may be due to a write that never takes effect.
     private func restsOnPendingWrites(_ plugin: LoadedPlugin) -> Bool {
         plugin.mode == .enforce && scope.reads?.dependsOnPendingWrites == true
     }
 
-    /// Whether a rejection or failure ends the request. A procedure or timer has no result otherwise, in any mode.
-    private func isBinding(_ hook: PluginHook, _ plugin: LoadedPlugin) -> Bool {
-        plugin.mode == .enforce || (HookSet.scripts.contains(hook) && plugin.mode != .shadow)
-    }
-
     /// What the client learns about a failure. Messages of Lua can contain stored data, so only the log has them.
     private func shown(_ failure: PluginVM.Failure, _ hook: PluginHook, _ plugin: LoadedPlugin) -> String {
         let summary = scope.script.map { "\(hook.name) \($0.function) has failed" } ?? "policy could not be evaluated"
-        if let refusal = scope.refusal, failure.message.contains(refusal) { return "\(summary): \(refusal)" }
+        if let refusal = scope.notes.refusal, failure.message.contains(refusal) { return "\(summary): \(refusal)" }
         if scope.script != nil && failure.kind == .result { return "\(summary): \(failure.message)" }
         guard plugin.trackedHooks.contains(hook), failure.kind != .lua, failure.kind != .result else { return summary }
         return "\(summary): its budget of \(failure.kind.name) is spent"
     }
 
-    private func rejected(
-        _ hook: PluginHook, _ plugin: LoadedPlugin, _ vm: PluginVM, _ warnings: inout [String]
-    ) throws(PluginVM.Failure) -> Decision? {
+    private func rejection(by hook: PluginHook, _ vm: PluginVM) throws(PluginVM.Failure) -> HookOutcome {
         let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.withoutValues(vm.rejectionMessage)
         var code = RPCCode.invalidArgument
         if hook != .authz && !vm.rejectionCode.isEmpty {
@@ -418,41 +419,15 @@ package final class HookChain {
             }
             code = known
         }
-        switch isBinding(hook, plugin) ? .enforce : plugin.mode {
-        case .enforce:
-            vm.counters.denied(hook)
-            log("request rejected", plugin, hook, reason)
-            note(plugin, hook, .deny, vm: vm, text: reason)
-            if hook == .authz { return .deny(.permissionDenied) }
-            return .deny(RPCStatus(code, "plugin \(plugin.id): \(reason)"))
-        case .warn:
-            warn(reason, hook, vm, &warnings)
-            log("would deny", plugin, hook, reason)
-            note(plugin, hook, .wouldDeny, vm: vm, text: reason)
-            return nil
-        case .audit, .off, .shadow:
-            vm.counters.warned(hook)
-            note(plugin, hook, .wouldDeny, vm: vm, text: reason)
-            return nil
-        }
-    }
-
-    private func warn(_ reason: String, _ hook: PluginHook, _ vm: PluginVM, _ warnings: inout [String]) {
-        vm.counters.warned(hook)
-        warnings.append("\(vm.plugin.id): \(reason)")
-        if !scope.isDryRun { vm.plugin.shared.warned(reason, now: clock.monotonic()) }
-    }
-
-    private func log(_ message: String, _ plugin: LoadedPlugin, _ hook: PluginHook, _ reason: String) {
-        if !scope.isDryRun { plugin.logBounded(.warning, message, scope.described(hook, reason)) }
+        return .rejected(reason: reason, code: code)
     }
 
     func note(
         _ plugin: LoadedPlugin, _ hook: PluginHook, _ verdict: DecisionRecord.Verdict, vm: PluginVM?, text: String = ""
     ) {
         var detail: DecisionRecord.Detail?
-        if !text.isEmpty || !scope.annotations.isEmpty {
-            detail = DecisionRecord.Detail(text: text, annotations: scope.annotations)
+        if !text.isEmpty || !scope.notes.annotations.isEmpty {
+            detail = DecisionRecord.Detail(text: text, annotations: scope.notes.annotations)
         }
         records.append(
             DecisionRecord(

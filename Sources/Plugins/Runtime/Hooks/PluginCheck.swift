@@ -4,14 +4,14 @@ import MoonraftText
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 package enum PluginCheck {
     /// The maximum number of log lines for the lint errors of one plugin.
-    private static let maximumErrors = 10
+    private static let maxErrors = 10
 
     /// The log message about an `init` that has failed after it read a placeholder.
     package static let undecided = "init needs a secret or file that only the members have"
 
     package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
-        for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maximumErrors) {
+        for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maxErrors) {
             // Not an error, because the code may never run. `plugin check` rejects it.
             plugin.log(
                 .warning, "error in plugin code",

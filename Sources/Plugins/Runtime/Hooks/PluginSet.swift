@@ -50,11 +50,11 @@ package final class PluginSet: Sendable {
         bindings own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings? = nil,
         previous: PluginSet? = nil
     ) throws(PluginError) {
-        let bindings = try shared?.joined(to: own) ?? own
-        guard bindings.count <= environment.limits.maximumBindings else {
+        let bindings = own + (shared?.bindings ?? [])
+        guard bindings.count <= environment.limits.maxBindings else {
             throw PluginError(
                 location: bindings.last?.location,
-                message: "more than \(environment.limits.maximumBindings) plugins are bound")
+                message: "more than \(environment.limits.maxBindings) plugins are bound")
         }
         var packages: [String: (PluginPackage, PluginManifest)] = [:]
         var plugins: [LoadedPlugin] = []
@@ -63,7 +63,8 @@ package final class PluginSet: Sendable {
             let old = previous?.plugins.first { $0.id == binding.id }
             var (package, manifest): (PluginPackage, PluginManifest)
             if binding.isShared, let found = shared?.package(of: binding) {
-                (package, manifest) = (found, try PluginManifest(found))
+                package = found
+                manifest = try PluginManifest(found)
             } else if let known = packages[path] {
                 (package, manifest) = known
             } else {
@@ -90,6 +91,7 @@ package final class PluginSet: Sendable {
                 try LoadedPlugin(binding, package: package, manifest: manifest, environment: environment, previous: old)
             )
         }
+        plugins = try Self.withoutMovedBindings(plugins)
         try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
         for plugin in plugins { try PluginCheck.run(plugin) }
         try environment.checkAuditRule(plugins)
@@ -141,6 +143,27 @@ package final class PluginSet: Sendable {
         }
         self.hooksByRPC = hooksByRPC
         self.matchers = matchers
+    }
+
+    /// A plugin moves from the members' files to the shared set by being in both for a while. The shared binding then runs in
+    /// place of the member's own. Both must decide alike, so that a set cannot displace what a member's operator has bound.
+    private static func withoutMovedBindings(_ plugins: [LoadedPlugin]) throws(PluginError) -> [LoadedPlugin] {
+        var kept: [LoadedPlugin] = []
+        for plugin in plugins {
+            guard !plugin.binding.isShared,
+                let twin = plugins.first(where: { $0.id == plugin.id && $0.binding.isShared })
+            else {
+                kept.append(plugin)
+                continue
+            }
+            guard twin.fingerprint == plugin.fingerprint else {
+                throw PluginError(
+                    location: twin.binding.location,
+                    message: "plugin.id: this member binds \"\(plugin.id)\" itself, at \(plugin.binding.location), "
+                        + "with other files or settings")
+            }
+        }
+        return kept
     }
 
     private static func checkOrder(_ plugins: [LoadedPlugin]) throws(PluginError) {

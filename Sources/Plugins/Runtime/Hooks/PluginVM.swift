@@ -275,7 +275,8 @@ final class PluginVM {
     func lookUpCache(_ hook: PluginHook) -> Bool {
         guard let handle, moonraft_vm_look_up_cache(handle, hook.rawValue, scope.view) != 0 else { return false }
         hasCacheHit = true
-        (lastInstructions, lastNanoseconds) = (0, 0)
+        lastInstructions = 0
+        lastNanoseconds = 0
         counters.called(hook, nanoseconds: 0, slow: false, failure: nil)
         return true
     }
@@ -292,11 +293,11 @@ final class PluginVM {
     /// Processes an audit record as the script declared in `init`. The scope must have the record.
     ///
     /// - Throws: why it was not written. The failure is counted.
-    func take(_ record: AuditRecord) throws(Failure) -> String? {
+    func writeRecord(_ record: AuditRecord) throws(Failure) -> String? {
         if handle == nil { try build() }
         taken += 1
         do throws(HostError) {
-            return try functions.records.take(record)
+            return try functions.records.writeRecord(record)
         } catch {
             counters.called(.audit, nanoseconds: 0, slow: false, failure: .lua)
             throw Failure(kind: .lua, message: error.message)
@@ -304,9 +305,9 @@ final class PluginVM {
     }
 
     /// Sends events as the script declared in `init`. Returns why that failed, or nil.
-    func take(_ events: [HookEvent]) throws(Failure) -> String? {
+    func writeChanges(_ events: [HookEvent]) throws(Failure) -> String? {
         do throws(HostError) {
-            return try functions.changes.take(events)
+            return try functions.changes.writeChanges(events)
         } catch {
             counters.called(.onEvent, nanoseconds: 0, slow: false, failure: .lua)
             throw Failure(kind: .lua, message: error.message)

@@ -39,9 +39,9 @@ extension PluginRequest {
 /// percent longer.
 package struct LeasePool {
     /// A lease deletes all its keys in one revision, which must stay small for the members and for watchers.
-    static let maximumKeys = 1_000
+    static let maxKeys = 1_000
     /// Beyond this number, the pool starts again. Its leases then get no further keys.
-    static let maximumLeases = 4_096
+    static let maxLeases = 4_096
 
     /// By the second in which they end.
     private var open: [Int64: (id: Int64, keys: Int)] = [:]
@@ -57,8 +57,8 @@ package struct LeasePool {
         // A power of two, so lifetimes of about the same length share their ends too.
         let step = Int64(1) << (Int64.bitWidth - 1 - max(1, seconds / 100).leadingZeroBitCount)
         let end = (Int64(now.rounded(.up)) + seconds + step - 1) / step * step
-        if open.count >= Self.maximumLeases { open.removeAll() }
-        var lease = open[end].flatMap { $0.keys + keys <= Self.maximumKeys ? $0 : nil } ?? (id: newID(), keys: 0)
+        if open.count >= Self.maxLeases { open.removeAll() }
+        var lease = open[end].flatMap { $0.keys + keys <= Self.maxKeys ? $0 : nil } ?? (id: newID(), keys: 0)
         lease.keys += keys
         open[end] = lease
         return SharedLease(id: lease.id, ttlSeconds: end - Int64(now.rounded(.down)), lifetimeSeconds: seconds)

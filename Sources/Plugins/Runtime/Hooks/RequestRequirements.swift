@@ -52,10 +52,11 @@ package final class RequestRequirements {
     package func outcome(_ unmet: [Int]) -> Outcome {
         var outcome = Outcome()
         for item in items(at: unmet) {
-            let (plugin, text) = (item.plugin, item.requirement.text)
+            let plugin = item.plugin
+            let text = item.requirement.text
             let isBinding = plugin.mode == .enforce
             if isBinding {
-                outcome.denial = outcome.denial ?? RPCStatus(item.requirement.code, "plugin \(plugin.id): \(text)")
+                outcome.denial = outcome.denial ?? RPCStatus(item.requirement.code, plugin: plugin.id, text)
             } else if plugin.mode == .warn {
                 outcome.warnings.append("\(plugin.id): \(text)")
             }
@@ -71,7 +72,8 @@ package final class RequestRequirements {
     package func failed(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) -> Outcome {
         compareShadows(unmet, request, identity)
         for item in items(at: unmet) {
-            let (plugin, text) = (item.plugin, item.requirement.text)
+            let plugin = item.plugin
+            let text = item.requirement.text
             let isBinding = plugin.mode == .enforce
             if isBinding { item.counters.denied(item.hook) } else { item.counters.warned(item.hook) }
             if plugin.mode == .warn { plugin.shared.warned(text, now: plugin.environment.clock.monotonic()) }
@@ -101,9 +103,4 @@ package final class RequestRequirements {
         }
     }
 
-    /// Why the request is rejected if a member does not support requirements.
-    package var unknownToMembers: String {
-        "plugin \(items[0].plugin.id): a member has not said yet that it can check requirements; start and upgrade all "
-            + "members"
-    }
 }

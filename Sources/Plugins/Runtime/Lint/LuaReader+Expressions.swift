@@ -13,7 +13,7 @@ extension LuaReader {
     mutating func expression() throws(Lost) -> LuaShape {
         depth += 1
         defer { depth -= 1 }
-        guard depth < Self.maximumDepth else { throw Lost() }
+        guard depth < Self.maxDepth else { throw Lost() }
         var shape = try unary()
         while token.kind != .text, Self.operators.contains(token.text) {
             let word = token

@@ -11,7 +11,7 @@ extension LuaReader {
     mutating func statement() throws(Lost) {
         depth += 1
         defer { depth -= 1 }
-        guard depth < Self.maximumDepth, errors.count < Self.maximumErrors else { throw Lost() }
+        guard depth < Self.maxDepth, errors.count < Self.maxErrors else { throw Lost() }
         if token.kind == .symbol || token.kind == .name { return try plainStatement() }
         let word = token.text
         advance()

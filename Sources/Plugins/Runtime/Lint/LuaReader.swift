@@ -19,9 +19,9 @@ struct LuaReader {
     /// The functions in the table of hooks.
     var hookFunctions: [(name: String, line: Int)] = []
 
-    static let maximumDepth = 200
+    static let maxDepth = 200
     /// The analysis stops after this many errors.
-    static let maximumErrors = 100
+    static let maxErrors = 100
     struct Lost: Error {}
 
     static func errors(in source: LuaSource, _ vocabulary: LuaVocabulary) -> [LuaLintError] {
@@ -95,7 +95,8 @@ struct LuaReader {
 
     /// A global or a library's field that the sandbox does not have. Code may test which Lua version it runs on.
     mutating func note(_ line: Int, missing name: String, _ problem: String?) {
-        let (isStandard, isTested) = (LuaDialects.have(name), source.tested.contains(name))
+        let isStandard = LuaDialects.have(name)
+        let isTested = source.tested.contains(name)
         if isStandard && isTested { return }
         note(line, problem, unavailable: isStandard || isTested ? name : nil)
     }

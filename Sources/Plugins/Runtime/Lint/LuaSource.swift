@@ -39,7 +39,8 @@ struct LuaSource {
         var tested: Set<String> = []
         for start in tokens.indices where tokens[start].kind == .name && ![".", ":"].contains(word(start - 1)) {
             let end = word(start + 1) == "." ? start + 2 : start
-            let (before, after) = (word(start - 1), word(end + 1))
+            let before = word(start - 1)
+            let after = word(end + 1)
             guard ![".", ":", "(", "[", "{", "\""].contains(after) else { continue }
             let isTested =
                 ["if", "elseif", "not", "and", "or"].contains(before) || ["and", "or", "==", "~="].contains(after)

@@ -81,6 +81,7 @@ struct LuaVocabulary {
     /// The fields of an object that are implemented in C.
     private static func fields(_ kind: String) -> [String] {
         var names: [String] = []
+        RecordField.declaration
         while let name = moonraft_object_field(kind, Int32(names.count)) { names.append(String(cString: name)) }
         return names
     }

@@ -10,7 +10,7 @@ package struct MetricDeclaration: Sendable, Equatable {
     package let labels: [String]
     /// Histogram: upper bounds, ascending; the last bucket is unbounded.
     package let buckets: [Double]
-    package let maximumSeries: Int
+    package let maxSeries: Int
 }
 
 /// One series of a metric as it is exposed.
@@ -41,7 +41,7 @@ package struct MetricFamily: Sendable, Equatable {
 /// A metric has at most `max_series` series. Values of further series are counted in one series whose labels are all
 /// `other`.
 package final class MetricRegistry: Sendable {
-    static let maximumLabelBytes = 128
+    static let maxLabelBytes = 128
 
     private struct Series {
         /// The labels' bytes, each ended by 0xff (which UTF-8 does not contain).
@@ -118,7 +118,7 @@ package final class MetricRegistry: Sendable {
     func place(_ metric: Int, key: [UInt8]) -> Int? {
         state.withLock { state in
             let isKnown = state.metrics[metric].index[key] != nil
-            guard isKnown || state.metrics[metric].series.count < declarations[metric].maximumSeries else { return nil }
+            guard isKnown || state.metrics[metric].series.count < declarations[metric].maxSeries else { return nil }
             return slot(metric, key, &state)
         }
     }
@@ -145,7 +145,7 @@ package final class MetricRegistry: Sendable {
         let slot: Int
         if let known = state.metrics[metric].index[key] {
             slot = known
-        } else if state.metrics[metric].series.count < declarations[metric].maximumSeries {
+        } else if state.metrics[metric].series.count < declarations[metric].maxSeries {
             slot = Self.append(declarations[metric], key: key, labels: Self.labels(key), to: &state.metrics[metric])
         } else {
             state.dropped &+= 1

@@ -125,7 +125,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// dry_run: the ``kinds`` of the write that it tries.
     private(set) var triedKinds: RPCSet = []
     /// More keys are shown as one range.
-    package static let maximumLeaseKeys = 1_000
+    package static let maxLeaseKeys = 1_000
     /// Compact: the revision.
     package var revision: Int64 = 0
     /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote, move_leader:
@@ -150,7 +150,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// Adds the keys on the leases that the request uses: as deletes to a revocation, as lease keys to all other
     /// requests.
     ///
-    /// More than ``maximumLeaseKeys`` keys are added as the range from the first to the last. The range is below a
+    /// More than ``maxLeaseKeys`` keys are added as the range from the first to the last. The range is below a
     /// prefix exactly when all keys are.
     ///
     /// - Parameters:
@@ -159,7 +159,7 @@ package struct PluginRequest: Sendable, Equatable {
     package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil) {
         let kind = rpc == .leaseRevoke ? PluginOp.Kind.deleteRange : .leaseKey
         leaseKeys = count ?? keys.count
-        if keys.count == leaseKeys && keys.count <= Self.maximumLeaseKeys {
+        if keys.count == leaseKeys && keys.count <= Self.maxLeaseKeys {
             ops += keys.map { PluginOp(kind: kind, key: $0) }
         } else if let first = keys.min(by: { $0.lexicographicallyPrecedes($1) }),
             let last = keys.max(by: { $0.lexicographicallyPrecedes($1) })
@@ -188,7 +188,8 @@ package struct PluginRequest: Sendable, Equatable {
     /// The request for the audit record of its dry run, in which no operation runs.
     package var asDryRun: PluginRequest {
         var request = self
-        (request.rpc, request.triedKinds) = (.dryRun, kinds)
+        request.rpc = .dryRun
+        request.triedKinds = kinds
         for i in ops.indices { request.ops[i].isSkipped = true }
         return request
     }

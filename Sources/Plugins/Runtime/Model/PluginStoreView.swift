@@ -32,10 +32,10 @@ package protocol PluginStoreView: AnyObject {
     /// Reads below this revision find nothing.
     var compactRevision: Int64 { get }
     func get(_ key: [UInt8]) -> PluginKeyValue?
-    /// At most `limit` keys in order, with at most `maximumBytes` of keys and values unless it is a single pair. `more`
+    /// At most `limit` keys in order, with at most `maxBytes` of keys and values unless it is a single pair. `more`
     /// is true if there are more.
     func range(
-        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
+        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maxBytes: Int, keysOnly: Bool
     ) -> (keys: [PluginKeyValue], more: Bool)
     /// The number of keys, counted up to `limit`.
     func count(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int) -> Int
@@ -69,7 +69,7 @@ package struct PluginLease: Sendable, Equatable {
     package var ttl: Int64
     package var remaining: Int64
     package var keyCount: Int
-    /// Nil if there are more than ``PluginRequest/maximumLeaseKeys``.
+    /// Nil if there are more than ``PluginRequest/maxLeaseKeys``.
     package var keys: [[UInt8]]?
 
     package init(ttl: Int64, remaining: Int64, keyCount: Int, keys: [[UInt8]]?) {

@@ -29,11 +29,11 @@ package class PolicyStoreView: PluginStoreView {
     }
 
     package func get(_ key: [UInt8]) -> PluginKeyValue? {
-        range(key, [], limit: 1, maximumBytes: .max, keysOnly: false).keys.first
+        range(key, [], limit: 1, maxBytes: .max, keysOnly: false).keys.first
     }
 
     package func range(
-        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
+        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maxBytes: Int, keysOnly: Bool
     ) -> (keys: [PluginKeyValue], more: Bool) {
         var writer = ByteWriter(capacity: 1024)
         guard
@@ -44,12 +44,12 @@ package class PolicyStoreView: PluginStoreView {
                     query.keysOnly = keysOnly
                 })
         else { return ([], false) }
-        let found = Self.pairs(writer.bytes, maximumBytes: maximumBytes)
+        let found = Self.pairs(writer.bytes, maxBytes: maxBytes)
         return (found.keys, found.more || result.more)
     }
 
     /// Decodes pairs until they have too many bytes. The first pair always counts, or a reader could never get past it.
-    private static func pairs(_ encoded: [UInt8], maximumBytes: Int) -> (keys: [PluginKeyValue], more: Bool) {
+    private static func pairs(_ encoded: [UInt8], maxBytes: Int) -> (keys: [PluginKeyValue], more: Bool) {
         var keys: [PluginKeyValue] = []
         var bytes = 0
         var more = false
@@ -59,7 +59,7 @@ package class PolicyStoreView: PluginStoreView {
                 let view = try? KeyValueView(record)
             {
                 bytes += view.key.count + view.value.count
-                if bytes > maximumBytes && !keys.isEmpty {
+                if bytes > maxBytes && !keys.isEmpty {
                     more = true
                     return
                 }
@@ -98,7 +98,7 @@ package class PolicyStoreView: PluginStoreView {
                 case .version: SortTarget.version
                 }
         }
-        return Self.pairs(writer.bytes, maximumBytes: .max).keys.first
+        return Self.pairs(writer.bytes, maxBytes: .max).keys.first
     }
 
     package func written(_ revision: Int64) -> (after: Double?, before: Double) { times(revision) }

@@ -4,7 +4,7 @@ package struct ScriptCall: Sendable {
     package static let keyPrefix = Array("moonraft:call/".utf8)
 
     /// A timer whose run has this many steps waits for its next time, so a script cannot keep the log busy for ever.
-    package static let maximumSteps: UInt64 = 10_000
+    package static let maxSteps: UInt64 = 10_000
 
     package let hook: PluginHook
     /// The id of the binding.
@@ -16,7 +16,10 @@ package struct ScriptCall: Sendable {
     /// - Parameter name: `BINDING/FUNCTION`.
     package init(procedure name: String, arguments: [UInt8]) {
         let parts = name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        (hook, plugin, function, argument) = (.procedure, parts[0], parts.count > 1 ? parts[1] : "", .string(arguments))
+        hook = .procedure
+        plugin = parts[0]
+        function = parts.count > 1 ? parts[1] : ""
+        argument = .string(arguments)
     }
 
     /// - Parameters:
@@ -26,7 +29,9 @@ package struct ScriptCall: Sendable {
     package init(timer function: String, of plugin: String, startedAt: Double, step: Int64, cursor: [UInt8]?) {
         let run: [(String, LuaValue)] = [("time", .number(startedAt)), ("step", .integer(step))]
         argument = .table(run + (cursor.map { [("cursor", .string($0))] } ?? []))
-        (hook, self.plugin, self.function) = (.timer, plugin, function)
+        hook = .timer
+        self.plugin = plugin
+        self.function = function
     }
 
     package var name: String { function.isEmpty ? plugin : "\(plugin)/\(function)" }

@@ -44,14 +44,14 @@ package struct ConfigSchema: Sendable {
         "string", "integer", "float", "boolean", "duration", "time", "size", "file", "array", "table", "map",
     ]
     /// Schemas nest at most this deep.
-    private static let maximumDepth = 8
+    private static let maxDepth = 8
 
     /// Reads a schema.
     ///
     /// - Throws: the first error with its location. A default that violates its own schema is an error too.
     package static func parse(_ reader: TOMLReader, depth: Int = 0) throws(ConfigurationError) -> ConfigSchema {
         try reader.allow(keys)
-        guard depth < maximumDepth else {
+        guard depth < maxDepth else {
             throw ConfigurationError(location: reader.table.location, message: "\(reader.path): nested too deep")
         }
         let kindName = try reader.requiredString("type")

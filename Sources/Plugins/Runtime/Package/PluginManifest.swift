@@ -55,7 +55,7 @@ package struct PluginManifest: Sendable {
     package let scriptDescriptions: [(kind: String, text: String)]
 
     /// The maximum number of procedures, and of timers.
-    static let maximumScripts = 64
+    static let maxScripts = 64
     package static let fileName = "plugin.toml"
     static let defaultPriority = 1000
 
@@ -146,7 +146,7 @@ package struct PluginManifest: Sendable {
     private static func scriptNames(_ reader: TOMLReader, _ key: String) throws(ConfigurationError) -> [String] {
         guard let table = try reader.table(key) else { return [] }
         for name in table.table.keys where !PluginName.isValid(name) { throw table.error(name, PluginName.rule) }
-        guard table.table.keys.count <= maximumScripts else { throw reader.error(key, "more than \(maximumScripts)") }
+        guard table.table.keys.count <= maxScripts else { throw reader.error(key, "more than \(maxScripts)") }
         return Array(table.table.keys)
     }
 
@@ -255,7 +255,7 @@ package struct PluginManifest: Sendable {
         guard (1...10_000).contains(series) else { throw reader.error("max_series", "must be 1 to 10000") }
         return MetricDeclaration(
             name: name, kind: kind, help: try reader.string("help") ?? "", labels: labels.map(\.text), buckets: buckets,
-            maximumSeries: series)
+            maxSeries: series)
     }
 
     private static func isMetricName(_ name: String, maximum: Int) -> Bool {

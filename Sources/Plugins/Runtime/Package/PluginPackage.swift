@@ -12,11 +12,11 @@ package final class PluginPackage: Sendable {
         package let bytes: [UInt8]
     }
 
-    package static let maximumFiles = 256
-    package static let maximumFileBytes = 256 << 10
-    package static let maximumLuaBytes = 1 << 20
-    package static let maximumBytes = 4 << 20
-    private static let maximumDepth = 6
+    package static let maxFiles = 256
+    package static let maxFileBytes = 256 << 10
+    package static let maxLuaBytes = 1 << 20
+    package static let maxBytes = 4 << 20
+    private static let maxDepth = 6
 
     package let name: String
     package let directory: String
@@ -110,7 +110,7 @@ package final class PluginPackage: Sendable {
 
         /// Reads one directory; closes the descriptor.
         mutating func read(directory: Int32, prefix: String, depth: Int) throws(PluginError) {
-            guard depth <= PluginPackage.maximumDepth else {
+            guard depth <= PluginPackage.maxDepth else {
                 close(directory)
                 throw error(prefix, "directories are nested too deep")
             }
@@ -126,8 +126,8 @@ package final class PluginPackage: Sendable {
                 }
                 if name == "." || name == ".." { continue }
                 names.append(name)
-                guard names.count <= PluginPackage.maximumFiles else {
-                    throw error(prefix, "more than \(PluginPackage.maximumFiles) files")
+                guard names.count <= PluginPackage.maxFiles else {
+                    throw error(prefix, "more than \(PluginPackage.maxFiles) files")
                 }
             }
             for name in names.sorted() {
@@ -158,12 +158,12 @@ package final class PluginPackage: Sendable {
             }
             defer { close(descriptor) }
             guard info.st_mode & S_IFMT == S_IFREG else { throw error(path, "only regular files are allowed") }
-            guard files.count < PluginPackage.maximumFiles else {
-                throw error(path, "more than \(PluginPackage.maximumFiles) files")
+            guard files.count < PluginPackage.maxFiles else {
+                throw error(path, "more than \(PluginPackage.maxFiles) files")
             }
             let bytes: [UInt8]
             do {
-                bytes = try FileReading.read(descriptor: descriptor, maximum: PluginPackage.maximumFileBytes)
+                bytes = try FileReading.read(descriptor: descriptor, maximum: PluginPackage.maxFileBytes)
             } catch {
                 throw self.error(path, error.message)
             }
@@ -175,7 +175,7 @@ package final class PluginPackage: Sendable {
             let parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             var prefix = ""
             for part in parts {
-                guard parts.count <= PluginPackage.maximumDepth + 1, Self.isValid(part, prefix: prefix) else {
+                guard parts.count <= PluginPackage.maxDepth + 1, Self.isValid(part, prefix: prefix) else {
                     throw error(path, "this file name is not allowed")
                 }
                 prefix += part + "/"
@@ -183,24 +183,24 @@ package final class PluginPackage: Sendable {
             guard folded.insert(path.lowercased()).inserted else {
                 throw error(path, "another name differs only in case")
             }
-            guard files.count < PluginPackage.maximumFiles else {
-                throw error(path, "more than \(PluginPackage.maximumFiles) files")
+            guard files.count < PluginPackage.maxFiles else {
+                throw error(path, "more than \(PluginPackage.maxFiles) files")
             }
-            guard bytes.count <= PluginPackage.maximumFileBytes else {
-                throw error(path, "larger than \(PluginPackage.maximumFileBytes) bytes")
+            guard bytes.count <= PluginPackage.maxFileBytes else {
+                throw error(path, "larger than \(PluginPackage.maxFileBytes) bytes")
             }
             try take(path, bytes)
         }
 
         private mutating func take(_ path: String, _ bytes: [UInt8]) throws(PluginError) {
             total += bytes.count
-            guard total <= PluginPackage.maximumBytes else {
-                throw error(path, "the package is larger than \(PluginPackage.maximumBytes) bytes")
+            guard total <= PluginPackage.maxBytes else {
+                throw error(path, "the package is larger than \(PluginPackage.maxBytes) bytes")
             }
             if path.hasSuffix(".lua") {
                 luaTotal += bytes.count
-                guard luaTotal <= PluginPackage.maximumLuaBytes else {
-                    throw error(path, "the package has more than \(PluginPackage.maximumLuaBytes) bytes of Lua")
+                guard luaTotal <= PluginPackage.maxLuaBytes else {
+                    throw error(path, "the package has more than \(PluginPackage.maxLuaBytes) bytes of Lua")
                 }
                 guard bytes.first != 0x1B else { throw error(path, "precompiled Lua is rejected") }
             }

@@ -58,7 +58,7 @@ package enum TimerSchedule: Sendable {
     }
 
     /// A run that began so much later than now was timed by a wrong clock, and must not stop the timer until then.
-    static let longestSkewMilliseconds: Int64 = 3_600_000
+    static let maxSkewMilliseconds: Int64 = 3_600_000
 
     /// The year 10,000.
     private static let endOfTime: Int64 = 253_402_300_800_000
@@ -72,9 +72,10 @@ package enum TimerSchedule: Sendable {
         var state = TimerState()
         state.sequence = (last?.sequence ?? 0) &+ 1
         state.startedAt = now
-        guard let last, (0...now + Self.longestSkewMilliseconds).contains(last.startedAt) else { return .begin(state) }
+        guard let last, (0...now + Self.maxSkewMilliseconds).contains(last.startedAt) else { return .begin(state) }
         if let cursor = last.cursor {
-            (state.startedAt, state.steps) = (last.startedAt, last.steps &+ 1)
+            state.startedAt = last.startedAt
+            state.steps = last.steps &+ 1
             return .run(state, cursor: cursor)
         }
         let due = next(after: last.startedAt)

@@ -25,13 +25,14 @@ struct Overlay {
     ///
     /// - Parameter source: reads at most `limit` pairs below the overlay, from a key to the end of the range.
     func read<Failure>(
-        from start: [UInt8], limit: Int, maximumBytes: Int, source: ([UInt8], _ limit: Int) throws(Failure) -> Page
+        from start: [UInt8], limit: Int, maxBytes: Int, source: ([UInt8], _ limit: Int) throws(Failure) -> Page
     ) throws(Failure) -> Page {
         if isEmpty { return try source(start, limit) }
-        var (found, bytes) = ([PluginKeyValue](), 0)
+        var found = [PluginKeyValue]()
+        var bytes = 0
         // The first key that the source has not covered; nil at the end of the range.
         var next: [UInt8]? = start
-        while let from = next, found.count < limit, bytes < maximumBytes {
+        while let from = next, found.count < limit, bytes < maxBytes {
             if let gone = deleted.first(where: { $0.contains(from) }) {
                 next = gone.to
                 continue

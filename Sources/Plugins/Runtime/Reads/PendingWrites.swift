@@ -7,9 +7,9 @@ import MoonraftKVCodec
 /// The writes that an event loop has admitted and whose results it does not know yet. Confined to that loop.
 package final class PendingWrites {
     /// The writes of further requests stay invisible until they are applied.
-    static let maximumKeys = 10_000
+    static let maxKeys = 10_000
     /// An entry repeats each pending value that its scripts have read, so they wait for a longer one.
-    static let maximumValueBytes = 4096
+    static let maxValueBytes = 4096
 
     enum Change {
         case put([UInt8])
@@ -42,13 +42,13 @@ package final class PendingWrites {
     package func add(_ ops: [PluginOp], after reads: ReadSet) -> Ticket {
         lastNumber += 1
         let ticket = Ticket(number: lastNumber)
-        guard newest.count + ops.count <= Self.maximumKeys else { return ticket }
+        guard newest.count + ops.count <= Self.maxKeys else { return ticket }
         ticket.dependencies = reads.dependencies
         let hasCompares = ops.contains { $0.kind == .compare }
         for op in ops where op.kind == .put || op.kind == .deleteRange {
             if !op.rangeEnd.isEmpty {
                 ticket.ranges.append(KeyInterval(op.key, op.rangeEnd))
-            } else if (hasCompares && !op.path.isEmpty) || op.ignoreValue || op.value.count > Self.maximumValueBytes {
+            } else if (hasCompares && !op.path.isEmpty) || op.ignoreValue || op.value.count > Self.maxValueBytes {
                 ticket.keys[op.key] = .unknown
             } else if !op.path.contains("failure") {
                 ticket.keys[op.key] = op.kind == .put ? .put(op.value) : .delete
@@ -79,7 +79,8 @@ package final class PendingWrites {
             failed.insert(later.number)
         }
         tickets.removeAll { failed.contains($0.number) }
-        (newest, rangeDeletes) = ([:], [])
+        newest = [:]
+        rangeDeletes = []
         tickets.forEach(index)
     }
 

@@ -19,7 +19,7 @@ package final class ReadSet {
     /// - Returns: false if there are too many reads.
     func add(_ read: TrackedRead, by plugin: String) -> Bool {
         guard known.insert(read).inserted else { return true }
-        guard reads.count < Additions.maximumReads else {
+        guard reads.count < Additions.maxReads else {
             known.remove(read)
             return false
         }

@@ -13,8 +13,8 @@ struct TrackedStore {
         case compareTooWide
     }
 
-    static let maximumRangeKeys = 100
-    static let maximumRangeBytes = 1 << 20
+    static let maxRangeKeys = 100
+    static let maxRangeBytes = 1 << 20
 
     let store: any PluginStoreView
     /// Nil if the script reads the newest revision, and nothing is recorded.
@@ -32,10 +32,10 @@ struct TrackedStore {
 
     func get(_ key: [UInt8]) throws(Failure) -> PluginKeyValue? {
         if reads == nil && ownWrites.isEmpty { return store.get(key) }
-        return try range(key, [], limit: 1, keysOnly: false, maximumBytes: .max).keys.first
+        return try range(key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
     }
 
-    func range(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maximumBytes: Int = maximumRangeBytes)
+    func range(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maxBytes: Int = maxRangeBytes)
         throws(Failure) -> Overlay.Page
     {
         let interval = KeyInterval(key, end)
@@ -50,14 +50,14 @@ struct TrackedStore {
                 own.delete(op.key, op.rangeEnd)
             }
         }
-        return try own.read(from: key, limit: limit, maximumBytes: maximumBytes) { from, limit throws(Failure) in
+        return try own.read(from: key, limit: limit, maxBytes: maxBytes) { from, limit throws(Failure) in
             guard interval.contains(from) else { return ([], false) }
-            return try before(from, end, limit: limit, keysOnly: keysOnly, maximumBytes: maximumBytes)
+            return try before(from, end, limit: limit, keysOnly: keysOnly, maxBytes: maxBytes)
         }
     }
 
     /// A range as it is before the request.
-    private func before(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maximumBytes: Int)
+    private func before(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maxBytes: Int)
         throws(Failure) -> Overlay.Page
     {
         let changes = try pendingChanges(key, end)
@@ -71,9 +71,9 @@ struct TrackedStore {
             pair.isPending = true
             overlay.put(pair)
         }
-        let page = try overlay.read(from: key, limit: limit, maximumBytes: maximumBytes) {
+        let page = try overlay.read(from: key, limit: limit, maxBytes: maxBytes) {
             from, limit throws(Failure) in
-            try pinned { store.range(from, end, limit: limit, maximumBytes: maximumBytes, keysOnly: keysOnly) }
+            try pinned { store.range(from, end, limit: limit, maxBytes: maxBytes, keysOnly: keysOnly) }
         }
         // Keys behind the last one that the script has got may change.
         guard let seenEnd = page.more ? page.keys.last.map({ $0.key + [0] }) : end else { return page }
@@ -136,8 +136,8 @@ struct TrackedStore {
 
     private func holds(_ compare: PluginOp) throws(Failure) -> Bool {
         let (pairs, more) = try before(
-            compare.key, compare.rangeEnd, limit: Self.maximumRangeKeys, keysOnly: compare.target != .value,
-            maximumBytes: .max)
+            compare.key, compare.rangeEnd, limit: Self.maxRangeKeys, keysOnly: compare.target != .value,
+            maxBytes: .max)
         if more { throw .compareTooWide }
         if compare.target != .value && pairs.contains(where: \.isPending) { throw .needsAppliedState }
         if pairs.isEmpty && compare.target == .value { return false }

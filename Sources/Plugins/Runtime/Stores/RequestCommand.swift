@@ -1,5 +1,6 @@
 import MoonraftKVCodec
 import MoonraftStateMachine
+import MoonraftWire
 
 /// The command that a member would propose for a request, rebuilt from its operations. Tests and trials have no message.
 struct RequestCommand {
@@ -17,10 +18,11 @@ struct RequestCommand {
         let own = request.ops.filter { $0.author == nil && $0.kind != .leaseKey && $0.kind != .watch }
         if request.rpc != .txn, own.count == 1, own[0].isWrite {
             kind = own[0].kind == .put ? .put : .deleteRange
-            body = ByteWriter.encode { Self.write(own[0], into: &$0) }
+            let operation = Self.operation(own[0])
+            body = kind == .put ? operation.requestPut.encoded : operation.requestDeleteRange.encoded
         } else {
             kind = .txn
-            body = ByteWriter.encode { Self.txn(own.map { ($0.path.split(separator: ".")[...], $0) }, into: &$0) }
+            body = Self.txn(own.map { ($0.path.split(separator: ".")[...], $0) }).encoded
         }
     }
 
@@ -34,55 +36,69 @@ struct RequestCommand {
     private typealias Placed = (path: ArraySlice<Substring>, op: PluginOp)
 
     /// Operations without a path follow the others in the branch `success`.
-    private static func txn(_ ops: [Placed], depth: Int = 0, into txn: inout ByteWriter) {
-        var branches: [Bool: [Int: [Placed]]] = [:]
+    private static func txn(_ ops: [Placed], depth: Int = 0) -> Etcdserverpb_TxnRequest {
+        var txn = Etcdserverpb_TxnRequest()
+        var success: [Int: [Placed]] = [:]
+        var failure: [Int: [Placed]] = [:]
         var unplaced: [PluginOp] = []
         for (path, op) in ops {
             let position = path.dropFirst().first.flatMap { Int($0) }
             if op.kind == .compare && path.count <= 2 {
-                txn.nested(1) { compare(op, into: &$0) }
-            } else if let position, (0...lastPosition).contains(position), depth + 1 < maximumTxnNesting {
-                branches[path.first != "failure", default: [:]][position, default: []].append((path.dropFirst(2), op))
+                txn.compare.append(compare(op))
+            } else if let position, (0...lastPosition).contains(position), depth + 1 < maxTxnNesting {
+                if path.first == "failure" {
+                    failure[position, default: []].append((path.dropFirst(2), op))
+                } else {
+                    success[position, default: []].append((path.dropFirst(2), op))
+                }
             } else if op.kind != .compare {
                 unplaced.append(op)
             }
         }
-        for (isSuccess, field) in [(true, UInt32(2)), (false, 3)] {
-            let branch = branches[isSuccess] ?? [:]
-            for position in 0..<(branch.keys.max() ?? -1) + 1 {
-                let filler: Placed = ([], PluginOp(kind: .range, key: [0]))
-                let here = branch[position] ?? [filler]
-                if here.count == 1 && here[0].path.isEmpty {
-                    txn.nested(field) { operation(here[0].op, into: &$0) }
-                } else {
-                    txn.nested(field) { $0.nested(4) { Self.txn(here, depth: depth + 1, into: &$0) } }
-                }
+        txn.success = branch(success, depth: depth) + unplaced.map(operation)
+        txn.failure = branch(failure, depth: depth)
+        return txn
+    }
+
+    private static func branch(_ positions: [Int: [Placed]], depth: Int) -> [Etcdserverpb_RequestOp] {
+        (0..<(positions.keys.max() ?? -1) + 1).map { position in
+            guard let here = positions[position] else { return operation(PluginOp(kind: .range, key: [0])) }
+            if here.count == 1 && here[0].path.isEmpty { return operation(here[0].op) }
+            return .with { $0.requestTxn = txn(here, depth: depth + 1) }
+        }
+    }
+
+    private static func operation(_ op: PluginOp) -> Etcdserverpb_RequestOp {
+        .with {
+            switch op.kind {
+            case .put:
+                $0.requestPut.key = .init(op.key)
+                $0.requestPut.value = .init(op.value)
+                $0.requestPut.lease = op.lease
+                $0.requestPut.ignoreValue = op.ignoreValue
+            case .deleteRange:
+                $0.requestDeleteRange.key = .init(op.key)
+                $0.requestDeleteRange.rangeEnd = .init(op.rangeEnd)
+            default:
+                $0.requestRange.key = .init(op.key)
+                $0.requestRange.rangeEnd = .init(op.rangeEnd)
             }
-            for op in isSuccess ? unplaced : [] { txn.nested(field) { operation(op, into: &$0) } }
         }
     }
 
-    private static func operation(_ op: PluginOp, into operation: inout ByteWriter) {
-        operation.nested(op.kind == .put ? 2 : op.kind == .deleteRange ? 3 : 1) { write(op, into: &$0) }
-    }
-
-    private static func write(_ op: PluginOp, into request: inout ByteWriter) {
-        request.data(1, op.key)
-        request.data(2, op.kind == .put ? op.value : op.rangeEnd)
-        guard op.kind == .put else { return }
-        request.int64(3, op.lease)
-        request.bool(5, op.ignoreValue)
-    }
-
-    private static func compare(_ op: PluginOp, into compare: inout ByteWriter) {
-        compare.int64(1, Int64(op.result.rawValue))
-        compare.int64(2, Int64(op.target.rawValue))
-        compare.data(3, op.key)
-        if op.target == .value {
-            compare.message(7, op.value)
-        } else {
-            compare.int64(op.target == .lease ? 8 : 4 + UInt32(op.target.rawValue), op.number)
+    private static func compare(_ op: PluginOp) -> Etcdserverpb_Compare {
+        .with {
+            $0.result = .init(rawValue: Int(op.result.rawValue)) ?? .equal
+            $0.target = .init(rawValue: Int(op.target.rawValue)) ?? .version
+            $0.key = .init(op.key)
+            $0.rangeEnd = .init(op.rangeEnd)
+            switch $0.target {
+            case .version, .UNRECOGNIZED: $0.version = op.number
+            case .create: $0.createRevision = op.number
+            case .mod: $0.modRevision = op.number
+            case .value: $0.value = .init(op.value)
+            case .lease: $0.lease = op.number
+            }
         }
-        compare.data(64, op.rangeEnd)
     }
 }

@@ -21,7 +21,8 @@ package struct BackwardLineReader {
         self.isTooNew = isTooNew
         self.sink = sink
         self.isWanted = isWanted
-        (unread, path) = ([sink], sink)
+        unread = [sink]
+        path = sink
     }
 
     /// The lines before those of the last call, each with its newline; nil after the oldest.
@@ -46,7 +47,8 @@ package struct BackwardLineReader {
     /// A binary search. The result is the end of a block that is too new, which is a margin for lines that are slightly
     /// out of order.
     private func endOfNeededLines(in reader: LineReader, before end: Int) throws(FileReading.Failure) -> Int {
-        var (low, high) = (0, end)
+        var low = 0
+        var high = end
         while high - low > LineReader.usualBytes {
             let middle = low + (high - low) / 2
             if isTooNew(try reader.lines(before: middle).lines) { high = middle } else { low = middle }

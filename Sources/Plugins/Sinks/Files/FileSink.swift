@@ -11,7 +11,7 @@ import MoonraftText
 /// truncated when the file is opened.
 package final class FileSink: PluginSink {
     /// A larger batch is written early.
-    private static let maximumBatch = 8 << 20
+    private static let maxBatch = 8 << 20
 
     private let options: SinkOptions
     private let directory: String
@@ -141,7 +141,7 @@ package final class FileSink: PluginSink {
             batch.add(line)
         }
         batch.add(byte: 0x0A)
-        guard batch.count > Self.maximumBatch || options.sync == .always else { return }
+        guard batch.count > Self.maxBatch || options.sync == .always else { return }
         do {
             try writeBatch(now: now)
         } catch {
@@ -164,7 +164,7 @@ package final class FileSink: PluginSink {
             if descriptor < 0 { try openFile() }
             try rotateIfDue(adding: batch.count, now: now)
             try append()
-            if options.sync == .always || options.sync == .batch { try sync() }
+            if options.sync == .always || options.sync == .batch { try sync(removingBytes: batch.count) }
             written = chain
         } catch {
             // The batch was not written, so the chain continues from the last written line.
@@ -202,13 +202,14 @@ package final class FileSink: PluginSink {
         }
     }
 
-    private func sync() throws(SinkError) {
+    /// - Parameter removingBytes: how much to cut from the end of the file if that fails.
+    private func sync(removingBytes count: Int) throws(SinkError) {
         guard !isSynced, descriptor >= 0 else { return }
         guard fdatasync(descriptor) == 0 else {
             // After a failed sync the kernel may drop the pages and report success next time. So remove the batch and
             // open the file again.
             let reason = FileReading.reason(errno)
-            size -= batch.count
+            size -= count
             _ = ftruncate(descriptor, off_t(max(0, size)))
             closeFile()
             throw SinkError("\(path): fdatasync: \(reason)")
@@ -217,15 +218,15 @@ package final class FileSink: PluginSink {
     }
 
     package func makeDurable() throws(SinkError) {
-        if options.sync != .never { try sync() }
+        if options.sync != .never { try sync(removingBytes: batch.count) }
     }
 
     // MARK: - Rotation
 
     private func rotateIfDue(adding count: Int, now: Double) throws(SinkError) {
         guard size > 0 else { return }
-        let tooLarge = size + count > options.maximumBytes
-        let tooOld = options.maximumAge > 0 && begun > 0 && now - begun >= options.maximumAge
+        let tooLarge = size + count > options.maxBytes
+        let tooOld = options.maxAge > 0 && begun > 0 && now - begun >= options.maxAge
         if tooLarge || tooOld { try rotate(now: now) }
     }
 
@@ -251,7 +252,7 @@ package final class FileSink: PluginSink {
         try openFile()
         try? PosixDisk().synchronizeDirectory(directory)
         let old = RotatedFiles.names(of: path)
-        for name in old.prefix(max(0, old.count - options.maximumFiles)) { unlink("\(directory)/\(name)") }
+        for name in old.prefix(max(0, old.count - options.maxFiles)) { unlink("\(directory)/\(name)") }
     }
 
     // MARK: - Time
@@ -270,7 +271,8 @@ package final class FileSink: PluginSink {
 
     /// Whether the file was deleted or renamed. Further lines would be lost, or in the wrong place.
     private var isGone: Bool {
-        var (current, own) = (stat(), stat())
+        var current = stat()
+        var own = stat()
         guard descriptor >= 0, fstat(descriptor, &own) == 0 else { return false }
         return stat(path, &current) != 0 || current.st_ino != own.st_ino || current.st_dev != own.st_dev
     }
@@ -280,18 +282,17 @@ package final class FileSink: PluginSink {
         // The next batch creates a new file.
         if isGone {
             closeFile()
-            (size, begun) = (0, 0)
+            size = 0
+            begun = 0
         }
-        let isOld = options.maximumAge > 0 && size > 0 && begun > 0 && now - begun >= options.maximumAge
+        let isOld = options.maxAge > 0 && size > 0 && begun > 0 && now - begun >= options.maxAge
         // A clock can go back.
         if isOld || abs(now - signed.time) >= options.checkpointInterval { try sign(now: now) }
         if isOld { try rotate(now: now) }
         if options.sync == .interval, !isSynced, now - lastSync >= 1 {
             lastSync = now
-            guard descriptor >= 0, fdatasync(descriptor) == 0 else {
-                throw SinkError("\(path): fdatasync: \(FileReading.reason(errno))")
-            }
-            isSynced = true
+            // These lines were reported as written long ago, so none of them is removed.
+            try sync(removingBytes: 0)
         }
         dropCachedPages()
     }

@@ -105,7 +105,8 @@ extension HashChain {
             let name = fields["key"]?.string, let signature = fields["signature"]?.string
         else { return "checkpoint \(link.sequence) is malformed" }
         report.checkpoints += 1
-        (report.signedSequence, report.signedTime) = (link.sequence, time)
+        report.signedSequence = link.sequence
+        report.signedTime = time
         if signers.isEmpty { return nil }
         guard let signer = signers.first(where: { $0.name == name }) else {
             return "checkpoint \(link.sequence) is signed with another key, \(name)"

@@ -6,7 +6,7 @@ import Glibc
 package final class LineReader {
     static let usualBytes = 1 << 20
     /// Room for the longest line of a sink with its chain fields.
-    static let maximumLine = 5 << 20
+    static let maxLine = 5 << 20
 
     /// Identifies a file even after a rename.
     package struct Identity: Hashable {
@@ -45,7 +45,8 @@ package final class LineReader {
     package func next() throws(FileReading.Failure) -> UnsafeRawBufferPointer? {
         let rest = filled - taken
         if let start = buffer.baseAddress, rest > 0, taken > 0 { memmove(start, start + taken, rest) }
-        (filled, taken) = (rest, 0)
+        filled = rest
+        taken = 0
         while true {
             if filled == buffer.count { try grow() }
             guard let start = buffer.baseAddress else { return nil }
@@ -87,9 +88,9 @@ package final class LineReader {
     }
 
     private func grow() throws(FileReading.Failure) {
-        guard buffer.count < Self.maximumLine else { throw FileReading.Failure(message: "a line is too long") }
+        guard buffer.count < Self.maxLine else { throw FileReading.Failure(message: "a line is too long") }
         let larger = UnsafeMutableRawBufferPointer.allocate(
-            byteCount: min(buffer.count * 2, Self.maximumLine), alignment: 16)
+            byteCount: min(buffer.count * 2, Self.maxLine), alignment: 16)
         larger.copyMemory(from: UnsafeRawBufferPointer(rebasing: buffer[..<filled]))
         buffer.deallocate()
         buffer = larger

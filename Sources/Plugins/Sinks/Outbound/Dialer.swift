@@ -40,15 +40,16 @@ struct Dialer: Sendable {
 
     /// Connects, and puts `handlers` into the pipeline, behind TLS if the connection is secure.
     func connect(
-        _ host: String, _ port: Int, isSecure: Bool, _ handlers: @escaping @Sendable () -> [any ChannelHandler]
+        _ host: String, _ port: Int, isSecure: Bool, _ handlers: @escaping () -> [any ChannelHandler]
     ) -> EventLoopFuture<any Channel> {
-        resolver.resolve(host, port: port, on: loop).flatMap { addresses in
+        let handlers = NIOLoopBound(handlers, eventLoop: loop)
+        return resolver.resolve(host, port: port, on: loop).flatMap { addresses in
             bootstrap(host, isSecure: isSecure, handlers).connect(host: host, port: port, at: addresses, on: loop)
         }
     }
 
     private func bootstrap(
-        _ host: String, isSecure: Bool, _ handlers: @escaping @Sendable () -> [any ChannelHandler]
+        _ host: String, isSecure: Bool, _ handlers: NIOLoopBound<() -> [any ChannelHandler]>
     ) -> ClientBootstrap {
         ClientBootstrap(group: loop)
             .connectTimeout(timeout)
@@ -61,7 +62,7 @@ struct Dialer: Sendable {
                         transport.host = host
                         try pipeline.addHandler(transport.makeHandler())
                     }
-                    try pipeline.addHandlers(handlers())
+                    try pipeline.addHandlers(handlers.value())
                 }
             }
     }

@@ -4,9 +4,9 @@
 /// a dead letter. If delivery fails, half of the lines are retried with exponential backoff, starting at 0.2 s.
 struct ExportPacer: Sendable, Equatable {
     static let firstWait = 0.2
-    static let longestWait = 30.0
+    static let maxWait = 30.0
     /// The longest delay that a receiver can request, in seconds.
-    static let longestRequest = 600.0
+    static let maxRequest = 600.0
 
     enum Step: Equatable, Sendable {
         /// The first lines were received. Continue with the next ones.
@@ -34,7 +34,10 @@ struct ExportPacer: Sendable, Equatable {
     }
 
     /// Call it when the backlog is empty. It resets the retry deadline and the backoff for later lines.
-    mutating func forgetFailures() { (failingSince, wait) = (nil, Self.firstWait) }
+    mutating func forgetFailures() {
+        failingSince = nil
+        wait = Self.firstWait
+    }
 
     /// - Parameters:
     ///   - now: monotonic seconds.
@@ -42,12 +45,15 @@ struct ExportPacer: Sendable, Equatable {
     mutating func next(after outcome: ExportOutcome, of count: Int, now: Double, jitter: Double) -> Step {
         switch outcome {
         case .received(let received):
-            (problem, failingSince, wait) = (nil, nil, Self.firstWait)
+            problem = nil
+            failingSince = nil
+            wait = Self.firstWait
             lines = min(most, max(lines, received) * 2)
             return .drop(received)
         case .busy(let seconds): return .wait(seconds)
         case .rejected(let text):
-            (failingSince, wait) = (nil, Self.firstWait)
+            failingSince = nil
+            wait = Self.firstWait
             guard count > 1 else { return .bury(text) }
             lines = max(1, count / 2)
             return .divide
@@ -61,8 +67,8 @@ struct ExportPacer: Sendable, Equatable {
             }
             // A slow receiver may manage fewer lines in time.
             lines = max(1, count / 2)
-            defer { wait = min(wait * 2, Self.longestWait) }
-            let asked = min(after ?? 0, Self.longestRequest)
+            defer { wait = min(wait * 2, Self.maxWait) }
+            let asked = min(after ?? 0, Self.maxRequest)
             return .wait(max(asked, wait * (0.75 + jitter / 2)))
         }
     }

@@ -119,11 +119,13 @@ final class Exporter: @unchecked Sendable {
     }
 
     private func retire() {
+        loop.assertInEventLoop()
         interrupt()
         transport = nil
     }
 
     private func work() {
+        loop.assertInEventLoop()
         guard let transport else { return }
         let batch: ExportBatch?
         do throws(SinkError) {
@@ -146,6 +148,7 @@ final class Exporter: @unchecked Sendable {
     }
 
     private func settle(_ batch: ExportBatch, _ outcome: ExportOutcome) {
+        loop.assertInEventLoop()
         let hadProblem = pace.problem != nil
         let now = Double(NIODeadline.now().uptimeNanoseconds) / 1e9
         switch pace.next(after: outcome, of: batch.count, now: now, jitter: .random(in: 0...1)) {
@@ -180,7 +183,7 @@ final class Exporter: @unchecked Sendable {
             // The lines must not be lost, so they stay queued until the disk works again.
             delivery.update { $0.problem = error.message }
             log(.error, "cannot write dead letters", [("error", error.message)])
-            return rest(ExportPacer.longestWait)
+            return rest(ExportPacer.maxWait)
         }
         delivery.update { $0.deadLetters += UInt64(batch.count) }
         if let dropped = lines.take(now: now) {

@@ -102,7 +102,7 @@ package final class OutboundSinks: Sendable {
         let backlog: any Backlog
         if delivery.isSpooled {
             let spool = try SpoolBacklog(
-                directory: "\(directory)/outbox/\(options.owner)/\(options.path)", maximumBytes: delivery.maximumSpool)
+                directory: "\(directory)/outbox/\(options.owner)/\(options.path)", maxBytes: delivery.maxSpool)
             let lines = try spool.countLines()
             state.update { $0.accepted = UInt64(lines) }
             backlog = spool

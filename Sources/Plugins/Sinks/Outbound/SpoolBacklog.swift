@@ -26,16 +26,16 @@ final class SpoolBacklog: Backlog {
 
     private static let segmentBytes = 8 << 20
     private let directory: String
-    private let maximumBytes: Int
+    private let maxBytes: Int
     /// This lock is held while the disk is written.
     private let state = Mutex(State())
     /// The size without the lock. ``Exporter`` reads it under a lock that event loops take for `/metrics`.
     private let publishedSize = Atomic(0)
 
     /// Opens the directory and truncates an incomplete last line, which was never acknowledged.
-    init(directory: String, maximumBytes: Int) throws(SinkError) {
+    init(directory: String, maxBytes: Int) throws(SinkError) {
         self.directory = directory
-        self.maximumBytes = maximumBytes
+        self.maxBytes = maxBytes
         try Self.makeDirectories(directory)
         let numbers = try Self.numbers(in: directory)
         var segments: [Segment] = []
@@ -60,7 +60,7 @@ final class SpoolBacklog: Backlog {
     }
 
     var size: Int { publishedSize.load(ordering: .relaxed) }
-    var isFull: Bool { size > maximumBytes / 2 }
+    var isFull: Bool { size > maxBytes / 2 }
 
     /// Runs something that changes the size.
     private func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
@@ -88,8 +88,8 @@ final class SpoolBacklog: Backlog {
 
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
         let problem = change { state -> String? in
-            guard Self.size(state) + lines.count <= maximumBytes else {
-                return "more than \(maximumBytes >> 20) MiB wait for the receiver"
+            guard Self.size(state) + lines.count <= maxBytes else {
+                return "more than \(maxBytes >> 20) MiB wait for the receiver"
             }
             if state.writer < 0 || state.segments.last.map({ $0.size >= Self.segmentBytes }) ?? true {
                 if let problem = begin(&state) { return problem }

@@ -6,9 +6,7 @@ import NIOCore
 /// event loop.
 ///
 /// UDP has no acknowledgements, so lost datagrams are not resent.
-///
-/// Unchecked: it is Sendable only so that closures can carry it to that loop.
-final class SyslogDatagrams: ExportTransport, @unchecked Sendable {
+final class SyslogDatagrams: ExportTransport {
     /// How long to wait when the socket's buffer is full.
     private static let pause = 0.005
     private static let flags = Int32(MSG_DONTWAIT) | Int32(MSG_NOSIGNAL)

@@ -5,9 +5,7 @@ import NIOCore
 /// to its event loop.
 ///
 /// Syslog has no acknowledgements. A message counts as received when the peer's TCP stack has acknowledged its bytes.
-///
-/// Unchecked: it is Sendable only so that closures can carry it to that loop.
-final class SyslogStream: ExportTransport, @unchecked Sendable {
+final class SyslogStream: ExportTransport {
     /// How often the socket is polled for unacknowledged bytes.
     private static let checkInterval = TimeAmount.milliseconds(5)
 
@@ -20,13 +18,16 @@ final class SyslogStream: ExportTransport, @unchecked Sendable {
     private var number = 0
 
     init(_ host: String, _ port: Int, isSecure: Bool, _ dialer: Dialer) {
-        (self.host, self.port, self.isSecure, self.dialer) = (host, port, isSecure, dialer)
+        self.host = host
+        self.port = port
+        self.isSecure = isSecure
+        self.dialer = dialer
     }
 
     func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void) {
         number += 1
         let number = number
-        let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
+        let timer = dialer.loop.assumeIsolated().scheduleTask(in: dialer.timeout) { [self] in
             fail(number, "the server takes no messages")
         }
         work = (number, batch.count, timer, done)
@@ -65,7 +66,7 @@ final class SyslogStream: ExportTransport, @unchecked Sendable {
     private func confirm(_ number: Int) {
         guard work?.number == number, let connection else { return }
         guard connection.isAcknowledged else {
-            dialer.loop.scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
+            dialer.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
             return
         }
         finish(.received(work?.count ?? 0))
@@ -85,8 +86,8 @@ final class SyslogStream: ExportTransport, @unchecked Sendable {
     }
 }
 
-/// The end of the pipeline to a syslog server. Confined to its event loop; Sendable as above.
-final class SyslogConnection: ChannelInboundHandler, @unchecked Sendable {
+/// The end of the pipeline to a syslog server. Confined to its event loop.
+final class SyslogConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 

@@ -6,11 +6,9 @@ import NIOCore
 import NIOHTTP1
 
 /// Sends batches to a webhook, over one persistent connection. Confined to its event loop.
-///
-/// Unchecked: it is Sendable only so that closures can carry it to that loop.
-final class WebhookTransport: ExportTransport, @unchecked Sendable {
-    private static let mostRedirects = 5
-    private static let maximumResponseBytes = 1 << 20
+final class WebhookTransport: ExportTransport {
+    private static let maxRedirects = 5
+    private static let maxResponseBytes = 1 << 20
 
     private let dialer: Dialer
     private let target: WebhookTarget
@@ -43,7 +41,7 @@ final class WebhookTransport: ExportTransport, @unchecked Sendable {
         number += 1
         let number = number
         let seconds = target.delivery.timeout
-        let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
+        let timer = dialer.loop.assumeIsolated().scheduleTask(in: dialer.timeout) { [self] in
             guard work?.number == number else { return }
             disconnect()
             finish(.failed("no response within \(seconds) s", after: nil))
@@ -71,7 +69,7 @@ final class WebhookTransport: ExportTransport, @unchecked Sendable {
         }
         disconnect()
         let url = url
-        let exchange = HTTPClientConnection(maximumResponseBytes: Self.maximumResponseBytes, collectsBody: false)
+        let exchange = HTTPClientConnection(maxResponseBytes: Self.maxResponseBytes, collectsBody: false)
         let connected = dialer.connect(url.host, url.port, isSecure: url.isSecure) { exchange.makeHandlers() }
         connected.assumeIsolated().whenComplete { [self] result in
             guard work?.number == number else { return exchange.close() }
@@ -107,8 +105,8 @@ final class WebhookTransport: ExportTransport, @unchecked Sendable {
         case .final(let outcome): finish(outcome)
         case .redirect(let next):
             self.work?.redirects += 1
-            guard work.redirects < Self.mostRedirects else {
-                return finish(.failed("more than \(Self.mostRedirects) redirects", after: nil))
+            guard work.redirects < Self.maxRedirects else {
+                return finish(.failed("more than \(Self.maxRedirects) redirects", after: nil))
             }
             url = next
             attempt()

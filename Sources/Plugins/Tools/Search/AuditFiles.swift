@@ -3,7 +3,7 @@ import MoonraftPluginSinks
 
 /// Finds the files of audit sinks.
 package enum AuditFiles {
-    private static let maximumDepth = 4
+    private static let maxDepth = 4
 
     /// The files at these paths with their rotated ones. Each array has the files of one sink, oldest first.
     ///
@@ -40,7 +40,7 @@ package enum AuditFiles {
         for name in RotatedFiles.names(in: directory).sorted() where !name.hasPrefix(".") {
             let path = "\(directory)/\(name)"
             if isDirectory(path) {
-                if depth < maximumDepth { found += sinks(in: path, depth: depth + 1) }
+                if depth < maxDepth { found += sinks(in: path, depth: depth + 1) }
             } else if RotatedFiles.stamp(of: path) == nil && RotatedFiles.all(of: path).contains(where: hasRecords) {
                 found.append(path)
             }

@@ -56,23 +56,24 @@ package struct AuditSearch {
     ///   - path: the current file. It implies its rotated files.
     ///   - isLate: asked after each block. True ends the search.
     /// - Throws: the first file that cannot be read.
-    package func newest(in path: String, maximumLines: Int, maximumBytes: Int, isLate: () -> Bool)
+    package func newest(in path: String, maxLines: Int, maxBytes: Int, isLate: () -> Bool)
         throws(SearchError) -> Newest
     {
         var reader = BackwardLineReader(sink: path, isWanted: mayFit) { block in
             guard let until = query.until, let first = firstTime(in: block) else { return false }
             return first > until
         }
-        var (found, bytes) = (Newest(), 0)
+        var found = Newest()
+        var bytes = 0
         do throws(FileReading.Failure) {
             while !found.isCut, found.stoppedAt == nil, let block = try reader.previous() {
-                var matches = NewestLines(maximumLines - found.lines.count)
+                var matches = NewestLines(maxLines - found.lines.count)
                 block.withUnsafeBytes { forEachMatch($0) { matches.add($0) } }
-                for line in matches.finish().reversed() where bytes < maximumBytes {
+                for line in matches.finish().reversed() where bytes < maxBytes {
                     found.lines.append(line)
                     bytes += line.count
                 }
-                found.isCut = matches.isCut || bytes >= maximumBytes
+                found.isCut = matches.isCut || bytes >= maxBytes
                 guard let oldest = firstTime(in: block) else { continue }
                 if let since = query.since, oldest < since { break }
                 if !found.isCut, isLate() { found.stoppedAt = oldest }

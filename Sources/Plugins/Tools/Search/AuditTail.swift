@@ -12,9 +12,9 @@ package struct AuditTail {
     }
 
     /// The maximum number of bytes of one file that are read at once.
-    private static let maximumBytes = 64 << 10
+    private static let maxBytes = 64 << 10
     /// Longer lines are skipped. They contain whole values.
-    private static let maximumLineBytes = 16 << 10
+    private static let maxLineBytes = 16 << 10
     /// How many calls of ``read()`` use the same list of files.
     private static let readsPerListing = 15
 
@@ -56,9 +56,9 @@ package struct AuditTail {
         let size = Int(info.st_size)
         var start = file.position ?? 0
         var isInLine = false
-        if size - start > maximumBytes {
+        if size - start > maxBytes {
             found.isCut = found.isCut || file.position != nil
-            start = size - maximumBytes
+            start = size - maxBytes
             isInLine = true
         }
         guard size > start else {
@@ -75,7 +75,7 @@ package struct AuditTail {
         file.position = start + end + 1
         var lines = bytes[..<end].split(separator: 0x0A)
         if isInLine && !lines.isEmpty { lines.removeFirst() }
-        let short = lines.filter { $0.count <= maximumLineBytes }
+        let short = lines.filter { $0.count <= maxLineBytes }
         found.isCut = found.isCut || short.count < lines.count
         found.lines += short.map { String(decoding: $0, as: UTF8.self) }
     }

@@ -214,7 +214,7 @@ final class PluginUnderTest {
     /// Runs all steps of one run of a timer. The decision is that of the last step.
     func runTimer(_ name: String) throws(HostError) -> LuaValue {
         var cursor: [UInt8]?
-        for step in 1...Int64(ScriptCall.maximumSteps) {
+        for step in 1...Int64(ScriptCall.maxSteps) {
             let script = ScriptCall(
                 timer: name, of: set.plugins[0].id, startedAt: clock.now, step: step, cursor: cursor)
             guard set.has(script) else { throw HostError("the manifest declares no timer \(name)") }
@@ -222,7 +222,7 @@ final class PluginUnderTest {
             guard let result else { return .table(fields + [("steps", .integer(step))]) }
             cursor = result
         }
-        throw HostError("the run has more than \(ScriptCall.maximumSteps) steps")
+        throw HostError("the run has more than \(ScriptCall.maxSteps) steps")
     }
 
     private static func fields(of decision: Decision, _ record: DecisionRecord?, _ request: PluginRequest)
@@ -285,7 +285,7 @@ final class PluginUnderTest {
         let outcome = events.audit([record]).first ?? .written
         note(.audit, events.lastStatistics(0))
         switch outcome {
-        case .failed(let text): return Self.result(text)
+        case .failed(let status): return Self.result(status.message)
         case .written:
             // A test also sees the failure of a sink that is not required.
             let after = plugin.shared.hookStatistics

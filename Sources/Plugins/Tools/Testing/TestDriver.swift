@@ -147,7 +147,8 @@ final class TestDriver {
         case "admit_mutate": return [try plugin(a).decide(.admitMutate, a.any(2), a.any(3))]
         case "admit_validate": return [try plugin(a).decide(.admitValidate, a.any(2), a.any(3))]
         case "write":
-            let (request, identity) = (try TestValues.request(a.any(2)), try TestValues.identity(a.any(3)))
+            let request = try TestValues.request(a.any(2))
+            let identity = try TestValues.identity(a.any(3))
             guard RPCSet.writes.contains(request.rpc) else { throw HostError("write takes a put, delete_range or txn") }
             return [.table(try plugin(a).execute(request, identity).fields)]
         case "call": return [try plugin(a).call(try a.string(2, "name"), try a.array(3, "arguments"), a.any(4))]

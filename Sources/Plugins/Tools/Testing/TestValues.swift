@@ -140,37 +140,36 @@ enum TestValues {
         return request
     }
 
-    private static let recordFields = [
-        "branch", "deleted",
-        "id", "stage", "time", "code", "message", "allowed", "result_revision", "term", "index", "hooks_us", "raft_us",
-        "total_us",
-        // Accepted but ignored, as in the node. Tests use them to show that they never appear in a record.
-        "token", "password",
-    ]
+    private static let recordFields =
+        RecordField.all.map(\.name) + [
+            // Accepted but ignored, as in the node. Tests use them to show that they never appear in a record.
+            "token", "password",
+        ]
 
     static func record(_ value: LuaValue, now: Double) throws(HostError) -> AuditRecord {
         let request = try request(value, also: recordFields + identityFields)
         let identity = try identity(value, also: recordFields + requestFields + opFields)
         let stageName = value["stage"]?.string ?? "decided"
         guard let stage = AuditRecord.Stage(rawValue: stageName) else { throw HostError("unknown stage \(stageName)") }
-        let time = value["time"]?.number ?? now
-        guard time.isFinite, abs(time) < 1e11 else { throw HostError("time is out of range") }
         var record = AuditRecord(
-            stage: stage, id: value["id"]?.string ?? "test", microseconds: Int64((time * 1e6).rounded()),
-            clusterID: 0xC1,
-            memberID: 0x01, request: request, identity: identity)
-        record.code = Int(value["code"]?.integer ?? 0)
-        record.message = value["message"]?.string ?? ""
-        record.isAllowed = value["allowed"]?.boolean ?? (record.code == 0)
-        record.branch = value["branch"]?.string.flatMap(AuditRecord.Branch.init)
-        record.deleted = value["deleted"]?.integer
-        record.resultRevision = value["result_revision"]?.integer ?? 0
-        record.term = UInt64(clamping: value["term"]?.integer ?? 0)
-        record.index = UInt64(clamping: value["index"]?.integer ?? 0)
-        record.hooksMicroseconds = value["hooks_us"]?.integer ?? 0
-        record.raftMicroseconds = value["raft_us"]?.integer ?? 0
-        record.totalMicroseconds = value["total_us"]?.integer ?? 0
+            stage: stage, id: "test", microseconds: try microseconds(now), clusterID: 0xC1, memberID: 0x01,
+            request: request, identity: identity)
+        record.isAllowed = value["code"]?.integer ?? 0 == 0
+        for field in RecordField.all {
+            guard let given = value[field.name] else { continue }
+            switch field.access {
+            case .integer(_, let set): if let number = given.integer { set(&record, number) }
+            case .boolean(_, let set): if let truth = given.boolean { set(&record, truth) }
+            case .microseconds(_, let set): if let time = given.number { set(&record, try microseconds(time)) }
+            case .text(_, _, let set): if let text = given.string { set(&record, text) }
+            }
+        }
         return record
+    }
+
+    private static func microseconds(_ seconds: Double) throws(HostError) -> Int64 {
+        guard seconds.isFinite, abs(seconds) < 1e11 else { throw HostError("time is out of range") }
+        return Int64((seconds * 1e6).rounded())
     }
 
     /// A lease for `lease.get`, or nil if the value is not a lease. It was granted just now unless `remaining` is set.
@@ -213,7 +212,9 @@ extension PluginRequest {
     /// A transaction whose test names no paths has its operations in the branch `success`.
     var withPaths: PluginRequest {
         guard rpc == .txn, ops.allSatisfy(\.path.isEmpty) else { return self }
-        var (request, compares, others) = (self, 0, 0)
+        var request = self
+        var compares = 0
+        var others = 0
         for (i, op) in ops.enumerated() where op.author == nil && op.kind != .leaseKey {
             request.ops[i].path = op.kind == .compare ? "compare.\(compares)" : "success.\(others)"
             if op.kind == .compare { compares += 1 } else { others += 1 }

@@ -147,7 +147,8 @@ package final class PolicyTrial {
     }
 
     private func evaluate(_ recorded: RecordedRequest) -> Finding? {
-        var (request, identity) = (recorded.request, recorded.identity)
+        var request = recorded.request
+        let identity = recorded.identity
         let script = script(of: request)
         if script != nil {
             request.ops.removeAll { $0.author != nil }
@@ -155,7 +156,8 @@ package final class PolicyTrial {
         } else {
             // The admission hooks see the script of another plugin as a transaction of its writes.
             if request.rpc == .call || request.rpc == .timer {
-                (request.rpc, request.ops) = (.txn, Array(request.added))
+                request.rpc = .txn
+                request.ops = Array(request.added)
             }
             // This policy adds its own writes again.
             request.ops.removeAll { $0.author.map { ids.contains($0.id) } ?? false }

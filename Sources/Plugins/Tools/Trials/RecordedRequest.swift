@@ -87,11 +87,17 @@ extension RecordedRequest {
         op.lease = record["lease"]?.lease ?? 0
         op.author = record["author"]?.string.map { PluginAuthor(id: $0) }
         // The member has chosen the lease of a key with a lifetime.
-        if let ttl = record["ttl"]?.integer { (op.ttl, op.lease) = (op.author == nil ? 0 : ttl, 0) }
+        if let ttl = record["ttl"]?.integer {
+            op.ttl = op.author == nil ? 0 : ttl
+            op.lease = 0
+        }
         op.limit = record["limit"]?.integer ?? 0
         op.revision = record["revision"]?.integer ?? 0
         op.number = record["number"]?.integer ?? 0
-        if kind == .compare && op.lease != 0 { (op.number, op.lease) = (op.lease, 0) }
+        if kind == .compare && op.lease != 0 {
+            op.number = op.lease
+            op.lease = 0
+        }
         op.previousKV = record["prev_kv"]?.boolean ?? false
         op.ignoreValue = record["ignore_value"]?.boolean ?? false
         op.ignoreLease = record["ignore_lease"]?.boolean ?? false

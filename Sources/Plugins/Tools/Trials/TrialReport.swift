@@ -12,7 +12,7 @@ package struct TrialTotals: Sendable {
     private var reasons: [String: Int] = [:]
 
     /// Messages can contain keys, so there can be as many as requests.
-    private static let maximumReasons = 1000
+    private static let maxReasons = 1000
     private static let shownReasons = 20
 
     mutating func count(_ finding: PolicyTrial.Finding?, wasRejectedByPolicy: Bool) {
@@ -22,7 +22,7 @@ package struct TrialTotals: Sendable {
         let reason =
             finding.verdict == .changed
             ? "\(finding.plugin): changed" : "\(finding.plugin): \(finding.verdict.rawValue): \(finding.text)"
-        if reasons[reason] != nil || reasons.count < Self.maximumReasons {
+        if reasons[reason] != nil || reasons.count < Self.maxReasons {
             reasons[reason, default: 0] += 1
         } else {
             reasons["other reasons", default: 0] += 1

@@ -7,7 +7,8 @@ extension Simulation {
     /// Some members return to an earlier state. The others run on, are cut off, or are down for a while.
     func rollBack(count: Int) {
         let all = current.shuffled(using: &faultRandom)
-        let (victims, others) = (Array(all.prefix(count)), Array(all.dropFirst(count)))
+        let victims = Array(all.prefix(count))
+        let others = Array(all.dropFirst(count))
         let volumes = victims.map(Volume.init)
         // A member that lags can form a majority with one that has forgotten the same writes.
         let lagging = count == 1 ? Array(others.prefix(all.count / 2)) : []

@@ -25,7 +25,9 @@ extension Simulation {
     func install(_ member: SimulatedMember) {
         wipe(member.address)
         if self.member(member.id) == nil { members.append(member) }
-        (member.fate, member.isHeldDown, member.isTampered) = (.alive, true, true)
+        member.fate = .alive
+        member.isHeldDown = true
+        member.isTampered = true
         pod(at: member.address)?.member = member
     }
 
@@ -82,7 +84,8 @@ extension Simulation {
                 clientURLs: [])
         }
         var meta = backup.meta
-        (meta.appliedIndex, meta.appliedTerm) = (RaftLog.bootstrap.snapshotIndex, RaftLog.bootstrap.snapshotTerm)
+        meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
+        meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
         meta.raiseRevisionByClock(memberCount: voters.count, time: wallClockMicroseconds)
         meta.begin(meta.history.restored(), members: voters)
         var state = backup

@@ -49,7 +49,8 @@ extension Simulation {
     }
 
     private func isOneHistory(_ one: MemberProcess, _ other: MemberProcess) -> Bool {
-        let (own, theirs) = (one.replica.peerInfo, other.replica.peerInfo)
+        let own = one.replica.peerInfo
+        let theirs = other.replica.peerInfo
         return one.clusterID == other.clusterID && !own.isWaiting && !theirs.isWaiting
             && own.history.flatMap { theirs.history?.agrees(with: $0) } != false
             && own.incarnations.conflict(with: theirs.incarnations) == nil

@@ -69,7 +69,8 @@ extension AccountChange: CustomStringConvertible {
     }
 
     private static func text(_ permission: Authpb_Permission) -> String {
-        let (key, end) = (permission.key, permission.rangeEnd)
+        let key = permission.key
+        let end = permission.rangeEnd
         let quoted = [key, end].map { String(decoding: $0, as: UTF8.self).debugDescription }
         let keys = end.isEmpty ? quoted[0] : "[\(quoted[0]), \(quoted[1]))"
         return "\(permission.permType.text.lowercased()) on \(keys)"

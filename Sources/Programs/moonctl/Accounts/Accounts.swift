@@ -76,7 +76,9 @@ extension TOMLReader {
         switch (try string("password-file"), try string("password-variable")) {
         case (nil, nil): return nil
         case (_?, _?): throw error("password-variable", "give either this or password-file")
-        case (nil, let variable?): (key, text) = ("password-variable", environment[variable] ?? "")
+        case (nil, let variable?):
+            key = "password-variable"
+            text = environment[variable] ?? ""
         case (let path?, nil):
             key = "password-file"
             do { text = try ConfigurationFile.read(path.hasPrefix("/") ? path : directory + path) } catch {
@@ -97,7 +99,9 @@ extension Authpb_Permission {
         guard let type = try? RoleCommands.permissionType(entry.string("access") ?? "") else {
             throw entry.error("access", "expected \"read\", \"write\" or \"readwrite\"")
         }
-        let (first, end, prefix) = (try entry.string("key"), try entry.string("range-end"), try entry.string("prefix"))
+        let first = try entry.string("key")
+        let end = try entry.string("range-end")
+        let prefix = try entry.string("prefix")
         let words = [prefix, first, end].compactMap { $0.map { Array($0.utf8) } }
         guard (first == nil) != (prefix == nil), first != "", end != "",
             let span = try? PermissionSpan(words, prefix: prefix != nil, fromKey: false)
@@ -105,7 +109,9 @@ extension Authpb_Permission {
         if end != nil, !span.key.lexicographicallyPrecedes(span.end) {
             throw entry.error("range-end", "must come after the key")
         }
-        (permType, key, rangeEnd) = (type, span.key, span.end)
+        permType = type
+        key = span.key
+        rangeEnd = span.end
     }
 
     func hasSameKeys(as other: Authpb_Permission) -> Bool { key == other.key && rangeEnd == other.rangeEnd }

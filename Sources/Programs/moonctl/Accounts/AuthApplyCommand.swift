@@ -63,7 +63,7 @@ struct AuthApplyCommand: ClientCommand {
             return session
         } catch {
             let plain = try Session(self, printing: nil)
-            guard plain.options.credentials == nil, error.message?.contains(Self.wrongPassword) == true else {
+            guard plain.options.credentials == nil, error.cause == .unauthenticated else {
                 throw error
             }
             guard (try? await status(plain)) != nil else {
@@ -72,8 +72,6 @@ struct AuthApplyCommand: ClientCommand {
             return plain
         }
     }
-
-    private static let wrongPassword = "authentication failed"
 
     private func apply(_ wanted: Accounts, _ session: Session) async throws(CommandError) {
         let caller: String? = if case .password(let user, _) = session.options.credentials?.kind { user } else { nil }
@@ -126,11 +124,14 @@ struct AuthApplyCommand: ClientCommand {
 
     private func isValid(_ password: String, for name: String, _ session: Session) async throws(CommandError) -> Bool {
         do throws(CallError) {
-            let login = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (name, password) }
+            let login = Etcdserverpb_AuthenticateRequest.with {
+                $0.name = name
+                $0.password = password
+            }
             let _: Etcdserverpb_AuthenticateResponse = try await session.channel.call(.authenticate, login)
             return true
         } catch {
-            if error.message.contains(Self.wrongPassword) { return false }
+            if error.reason == .authenticationFailed { return false }
             throw CommandError(.error, "user \(name): \(error.clientText)")
         }
     }
@@ -152,32 +153,54 @@ struct AuthApplyCommand: ClientCommand {
         case .grant(let permission, let role):
             (
                 .roleGrantPermission,
-                Etcdserverpb_AuthRoleGrantPermissionRequest.with { ($0.name, $0.perm) = (role, permission) }
+                Etcdserverpb_AuthRoleGrantPermissionRequest.with {
+                    $0.name = role
+                    $0.perm = permission
+                }
             )
         case .revoke(let permission, let role):
             (
                 .roleRevokePermission,
                 Etcdserverpb_AuthRoleRevokePermissionRequest.with {
-                    ($0.role, $0.key, $0.rangeEnd) = (role, permission.key, permission.rangeEnd)
+                    $0.role = role
+                    $0.key = permission.key
+                    $0.rangeEnd = permission.rangeEnd
                 }
             )
         case .addUser(let name, let password):
             (
                 .userAdd,
                 Etcdserverpb_AuthUserAddRequest.with {
-                    ($0.name, $0.password, $0.options.noPassword) = (name, password ?? "", password == nil)
+                    $0.name = name
+                    $0.password = password ?? ""
+                    $0.options.noPassword = password == nil
                 }
             )
         case .deleteUser(let name): (.userDelete, Etcdserverpb_AuthUserDeleteRequest.with { $0.name = name })
         case .setPassword(let password, let name):
             (
                 .userChangePassword,
-                Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = (name, password) }
+                Etcdserverpb_AuthUserChangePasswordRequest.with {
+                    $0.name = name
+                    $0.password = password
+                }
             )
         case .giveRole(let role, let user):
-            (.userGrantRole, Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (user, role) })
+            (
+                .userGrantRole,
+                Etcdserverpb_AuthUserGrantRoleRequest.with {
+                    $0.user = user
+                    $0.role = role
+                }
+            )
         case .takeRole(let role, let user):
-            (.userRevokeRole, Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (user, role) })
+            (
+                .userRevokeRole,
+                Etcdserverpb_AuthUserRevokeRoleRequest.with {
+                    $0.name = user
+                    $0.role = role
+                }
+            )
         }
     }
 }

@@ -1,5 +1,6 @@
 import Glibc
 import Moonraft
+import MoonraftBase
 
 /// The exit codes. The numbers are etcdctl's (pkg/cobrautl/error.go).
 enum ExitStatus: Int32, Sendable {
@@ -64,7 +65,7 @@ extension CallError {
     /// The message that etcd's Go client shows for this status (client/v3, toErr): etcd's own errors without a prefix,
     /// a deadline with the message of Go's context package, and everything else with its code.
     var clientText: String {
-        if message.hasPrefix("etcdserver: ") { return message }
+        if isEtcdMessage(message) { return message }
         if origin == .connect || origin == .tls { return message }
         return switch code {
         case .deadlineExceeded: "context deadline exceeded" + (cause.map { " (\($0))" } ?? "")

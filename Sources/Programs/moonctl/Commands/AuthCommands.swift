@@ -41,14 +41,14 @@ struct AuthCommands: AsyncParsableCommand {
             let _: Etcdserverpb_AuthEnableResponse = try await client.call(.authEnable, request)
             return
         } catch {
-            if error.message != "etcdserver: root user does not have root role" { throw error }
+            if error.reason != .rootRoleMissing { throw error }
         }
         do throws(CallError) {
             var role = Etcdserverpb_AuthRoleAddRequest()
             role.name = "root"
             let _: Etcdserverpb_AuthRoleAddResponse = try await client.call(.roleAdd, role)
         } catch {
-            if error.message != "etcdserver: role name already exists" { throw error }
+            if error.reason != .alreadyExists { throw error }
         }
         var grant = Etcdserverpb_AuthUserGrantRoleRequest()
         grant.user = "root"

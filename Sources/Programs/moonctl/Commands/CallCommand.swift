@@ -26,7 +26,8 @@ struct CallCommand: ClientCommand {
             throw .badArguments("the arguments are not UTF-8, so they are not JSON")
         }
         var request = Moonraftpb_CallRequest()
-        (request.name, request.arguments) = (name, text)
+        request.name = name
+        request.arguments = text
         let session = try Session(self, printing: Moonraftpb_CallResponse.self)
         let response: Moonraftpb_CallResponse = try await session.call(.call, request)
         try session.print(response)

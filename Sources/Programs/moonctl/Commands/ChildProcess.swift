@@ -53,7 +53,9 @@ enum ChildProcess {
     private static func spawn(
         _ process: inout pid_t, _ words: [[UInt8]], _ environment: [[UInt8]], _ descriptors: [Int32: Int32]
     ) -> Int32 {
-        var (actions, attributes, noSignals) = (posix_spawn_file_actions_t(), posix_spawnattr_t(), sigset_t())
+        var actions = posix_spawn_file_actions_t()
+        var attributes = posix_spawnattr_t()
+        var noSignals = sigset_t()
         posix_spawn_file_actions_init(&actions)
         posix_spawnattr_init(&attributes)
         defer {

@@ -67,7 +67,7 @@ struct EndpointCommands: AsyncParsableCommand {
             let _: Etcdserverpb_RangeResponse = try await client.call(.range, request)
             entry.isHealthy = true
         } catch {
-            entry.isHealthy = error.message == "etcdserver: permission denied"
+            entry.isHealthy = error.reason == .permissionDenied
             if !entry.isHealthy { entry.error = error.clientText }
         }
         entry.took = GoDuration.text(ContinuousClock.now - start)

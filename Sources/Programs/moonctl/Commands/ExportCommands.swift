@@ -17,8 +17,10 @@ struct ExportedKey: Codable, Equatable {
     private var keyBytes, valueBytes: Data?
 
     init(_ key: Key, _ value: Value) {
-        (self.key, self.value) = (String(validating: key.bytes, as: UTF8.self), value.string)
-        (keyBytes, valueBytes) = (self.key == nil ? key.bytes : nil, self.value == nil ? value.bytes : nil)
+        self.key = String(validating: key.bytes, as: UTF8.self)
+        self.value = value.string
+        keyBytes = self.key == nil ? key.bytes : nil
+        valueBytes = self.value == nil ? value.bytes : nil
     }
 
     /// Nil unless the line has exactly one key and one value.
@@ -53,7 +55,8 @@ struct ExportCommand: ClientCommand {
         let prefix = Key(bytes: Data(prefix.bytes))
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        var (output, leased) = (Output(), 0)
+        var output = Output()
+        var leased = 0
         try await session.perform { client in
             for try await page in client.list(.prefix(prefix), at: rev.map(Revision.init(_:))).pages {
                 for pair in page.keyValues {
@@ -96,7 +99,8 @@ struct ImportCommand: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: nil)
         let pairs = try Self.parse(read(), prefix: Key(bytes: Data(prefix?.bytes ?? [])))
-        var (rest, skipped) = (pairs[...], 0)
+        var rest = pairs[...]
+        var skipped = 0
         while let first = rest.first {
             var bytes = 0
             let batch = rest.prefix(Self.batch.keys).prefix {
@@ -137,7 +141,8 @@ struct ImportCommand: ClientCommand {
 
     /// Reads all lines, so that a damaged export writes nothing.
     static func parse(_ text: [UInt8], prefix: Key) throws(CommandError) -> [(key: Key, value: Value)] {
-        var (pairs, keys) = ([(key: Key, value: Value)](), Set<Key>())
+        var pairs = [(key: Key, value: Value)]()
+        var keys = Set<Key>()
         let decoder = JSONDecoder()
         for (index, line) in text.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated()
         where !line.isEmpty {

@@ -48,7 +48,7 @@ struct LeaseKeepAlive: ClientCommand {
             let response: Etcdserverpb_LeaseKeepAliveResponse
             do throws(CallError) {
                 // Short enough to try another member before the lease ends.
-                let timeout = min(session.options.commandTimeout, renewal.map { $0.ttl / 3 } ?? .longestWait)
+                let timeout = min(session.options.commandTimeout, renewal.map { $0.ttl / 3 } ?? .maxWait)
                 response = try await session.channel.call(.leaseKeepAlive, request, timeout: timeout)
             } catch {
                 guard error.isTransient, renewal != nil else { throw CommandError(.badConnection, error.clientText) }

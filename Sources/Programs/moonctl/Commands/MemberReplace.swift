@@ -199,8 +199,7 @@ struct MemberReplace: ClientCommand {
             session.line("Promoted \(String(id, radix: 16)).")
             return true
         } catch {
-            let notReady = "etcdserver: can only promote a learner member which is in sync with leader"
-            if error.message == notReady { return false }
+            if error.reason == .learnerNotReady { return false }
             throw CommandError(.error, error.clientText)
         }
     }

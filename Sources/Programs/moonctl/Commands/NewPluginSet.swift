@@ -15,8 +15,8 @@ struct NewSetOptions: ParsableArguments {
 
     /// The text of `--bindings`; empty without it. This also checks `--message`, before anything is sent.
     fileprivate func read() throws(CommandError) -> String {
-        guard (message ?? "").utf8.count <= PluginState.maximumMessageBytes else {
-            throw .badArguments("--message has more than \(PluginState.maximumMessageBytes) bytes")
+        guard (message ?? "").utf8.count <= PluginState.maxMessageBytes else {
+            throw .badArguments("--message has more than \(PluginState.maxMessageBytes) bytes")
         }
         if file.isEmpty { return "" }
         guard let data = FileManager.default.contents(atPath: file), let text = String(validating: data, as: UTF8.self)
@@ -31,10 +31,15 @@ enum NewPluginSet {
         _ change: PluginDraftRequest.Change, _ options: NewSetOptions, _ session: Session
     ) async throws(CommandError) {
         var draft = PluginDraftRequest(change)
-        (draft.bindings, draft.bindingsFile) = (try options.read(), options.file)
+        draft.bindings = try options.read()
+        draft.bindingsFile = options.file
         let state: Moonraftpb_PluginListResponse = try await session.call(.pluginList, Moonraftpb_PluginListRequest())
-        var (pushed, inherits) = ([PluginArchive](), true)
-        if case .push(let archives, let replace, _) = change { (pushed, inherits) = (archives, !replace) }
+        var pushed = [PluginArchive]()
+        var inherits = true
+        if case .push(let archives, let replace, _) = change {
+            pushed = archives
+            inherits = !replace
+        }
         for entry in state.sets.first(where: { inherits && $0.number == state.head })?.packages ?? [] {
             if (pushed + draft.inherited).contains(where: { $0.digest == entry.digest }) { continue }
             let files = try await PluginSetFiles.download(entry, session)
@@ -50,7 +55,8 @@ enum NewPluginSet {
                 for warning in warnings { session.warn("Warning: \(warning)") }
                 var request = Moonraftpb_PluginPutSetRequest()
                 request.set = try Moonraftpb_PluginSet(serializedBytes: [UInt8](encoded))
-                (request.set.message, request.base) = (options.message ?? "", state.head)
+                request.set.message = options.message ?? ""
+                request.base = state.head
                 try await upload(pushed.filter { !state.packages.contains($0.digest) }, and: request, session)
             }
         } catch {

@@ -179,7 +179,7 @@ enum PluginSetCommands {
         } catch {
             let isLockedOut =
                 error.code == .permissionDenied || error.code == .unauthenticated
-                || error.message == ApplyError.authenticationFailed.message
+                || error.reason == .authenticationFailed
             if isLockedOut { return nil }
             throw CommandError(.error, error.clientText)
         }

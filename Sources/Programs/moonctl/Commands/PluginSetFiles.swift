@@ -92,7 +92,8 @@ struct PluginSetFiles {
         }
         // All lines of both texts in order, with the line numbers before each.
         var steps: [(mark: Character, text: Substring, old: Int, new: Int)] = []
-        var (i, j) = (0, 0)
+        var i = 0
+        var j = 0
         while i < old.count || j < new.count {
             if i < old.count, removed.contains(i) {
                 steps.append(("-", old[i], i, j))
@@ -102,7 +103,8 @@ struct PluginSetFiles {
                 j += 1
             } else {
                 steps.append((" ", old[i], i, j))
-                (i, j) = (i + 1, j + 1)
+                i = i + 1
+                j = j + 1
             }
         }
         let changes = steps.indices.filter { steps[$0].mark != " " }
@@ -112,9 +114,11 @@ struct PluginSetFiles {
             var last = next
             while last + 1 < changes.count, changes[last + 1] - changes[last] <= 2 * context { last += 1 }
             let part = steps[max(0, changes[next] - context)...min(steps.count - 1, changes[last] + context)]
-            let (oldCount, newCount) = (part.count { $0.mark != "+" }, part.count { $0.mark != "-" })
+            let oldCount = part.count { $0.mark != "+" }
+            let newCount = part.count { $0.mark != "-" }
             if let first = part.first {
-                let (oldLine, newLine) = (first.old + (oldCount > 0 ? 1 : 0), first.new + (newCount > 0 ? 1 : 0))
+                let oldLine = first.old + (oldCount > 0 ? 1 : 0)
+                let newLine = first.new + (newCount > 0 ? 1 : 0)
                 output.append("@@ -\(oldLine),\(oldCount) +\(newLine),\(newCount) @@")
             }
             output.append(contentsOf: part.map { "\($0.mark)\($0.text)" })

@@ -69,7 +69,10 @@ struct PutCommand: ClientCommand {
 
     private func value(at revision: Int64, _ session: Session) async throws(CommandError) -> Data {
         func read(at revision: Int64) async throws(CommandError) -> Etcdserverpb_RangeResponse {
-            let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.revision) = (Data(key.bytes), revision) }
+            let range = Etcdserverpb_RangeRequest.with {
+                $0.key = Data(key.bytes)
+                $0.revision = revision
+            }
             return try await session.call(.range, range)
         }
         let response: Etcdserverpb_RangeResponse
@@ -79,7 +82,9 @@ struct PutCommand: ClientCommand {
             // A compaction keeps the version that was current at its revision, however old that version is. The history
             // is the second choice, because it waits for the audit records of all members.
             let request = Moonraftpb_HistoryRequest.with {
-                ($0.key, $0.before, $0.limit) = (Data(key.bytes), revision &+ 1, 1)
+                $0.key = Data(key.bytes)
+                $0.before = revision &+ 1
+                $0.limit = 1
             }
             guard error.cause == .compacted,
                 let history: Moonraftpb_HistoryResponse = try? await session.call(.history, request),

@@ -48,7 +48,8 @@ struct SnapshotCommands: AsyncParsableCommand {
             try await session.authenticate()
             // As in etcdctl, there is no time limit by default, because a large backend takes long.
             var options = ClusterChannel.Options(timeout: global.commandTimeout)
-            (options.headers, options.retries) = ([("moonraft-snapshot-format", format)], false)
+            options.headers = [("moonraft-snapshot-format", format)]
+            options.retries = false
             var file = try PartFile(path)
             do throws(CommandError) {
                 let version = try await receive(session, options, &file)

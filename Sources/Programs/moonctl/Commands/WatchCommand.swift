@@ -73,11 +73,14 @@ private struct WatchPrinter {
     /// Never returns without an error, because a watch only ends with one.
     func follow(_ request: Etcdserverpb_WatchCreateRequest) async throws(CommandError) {
         var loop = WatchLoop(session.channel, request)
-        var (hasConnected, hasWarned) = (false, false)
+        var hasConnected = false
+        var hasWarned = false
         do {
             try await loop.run { update in
                 switch update {
-                case .connected: (hasConnected, hasWarned) = (true, false)
+                case .connected:
+                    hasConnected = true
+                    hasWarned = false
                 case .response(let response): try await show(response)
                 case .disconnected(let error):
                     if error.origin == .tls, !hasConnected { throw CommandError(.error, error.message) }

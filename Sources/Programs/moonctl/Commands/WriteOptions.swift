@@ -20,7 +20,13 @@ struct WriteOptions: ParsableArguments {
         let key = if case .requestPut(let put) = write { put.key } else { operation.requestDeleteRange.key }
         if let ifRevision {
             operation.requestTxn = .with {
-                $0.compare = [.with { ($0.key, $0.target, $0.modRevision) = (key, .mod, ifRevision) }]
+                $0.compare = [
+                    .with {
+                        $0.key = key
+                        $0.target = .mod
+                        $0.modRevision = ifRevision
+                    }
+                ]
                 $0.success = [.with { $0.request = write }]
             }
         }

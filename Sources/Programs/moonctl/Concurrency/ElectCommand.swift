@@ -40,7 +40,9 @@ struct ElectCommand: ClientCommand {
                 for try await case let leader? in leaders {
                     try session.print(
                         Etcdserverpb_RangeResponse.with {
-                            ($0.header.revision, $0.kvs, $0.count) = (leader.modRevision.rawValue, [leader.message], 1)
+                            $0.header.revision = leader.modRevision.rawValue
+                            $0.kvs = [leader.message]
+                            $0.count = 1
                         })
                 }
             }

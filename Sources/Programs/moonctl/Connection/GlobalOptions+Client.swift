@@ -11,8 +11,8 @@ extension GlobalOptions {
         configuration.requestTimeout = commandTimeout
         configuration.connectTimeout = dialTimeout
         // Zero means no keepalive to etcdctl.
-        configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .longestWait
-        configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .longestWait
+        configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .maxWait
+        configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .maxWait
         configuration.waitsForConnection = waits
         configuration.shufflesEndpoints = false
         configuration.userAgent = Program.name

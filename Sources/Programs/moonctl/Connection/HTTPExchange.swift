@@ -14,7 +14,7 @@ final class HTTPExchange {
     private typealias Connection = (channel: any Channel, http: HTTPClientConnection)
 
     /// Far more than any response of the node.
-    private static let maximumResponseBytes = 16 << 20
+    private static let maxResponseBytes = 16 << 20
 
     private let endpoint: Endpoint
     private let dialer: Dialer
@@ -63,7 +63,7 @@ final class HTTPExchange {
     private func connect(timeout: Duration) async throws -> Connection {
         try await dialer.connect(to: endpoint, applicationProtocol: "http/1.1", timeout: timeout) { channel in
             channel.eventLoop.makeCompletedFuture {
-                let http = HTTPClientConnection(maximumResponseBytes: Self.maximumResponseBytes, collectsBody: true)
+                let http = HTTPClientConnection(maxResponseBytes: Self.maxResponseBytes, collectsBody: true)
                 try channel.pipeline.syncOperations.addHandlers(http.makeHandlers())
                 return (channel, http)
             }

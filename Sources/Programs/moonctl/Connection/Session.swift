@@ -77,7 +77,7 @@ final class Session: Sendable {
         do throws(CallError) {
             try await channel.token(timeout: options.loginTimeout)
         } catch {
-            throw CommandError(.badConnection, error.clientText)
+            throw CommandError(.badConnection, error.clientText, cause: error.publicCode(isWrite: false))
         }
     }
 

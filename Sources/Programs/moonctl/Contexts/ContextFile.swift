@@ -62,7 +62,7 @@ struct ContextFile: Equatable, Sendable {
             throw failure(path)
         }
         defer { fclose(stream) }
-        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maximumBytes + 1)
+        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maxBytes + 1)
         let count = fread(&bytes, 1, bytes.count, stream)
         if ferror(stream) != 0 { throw failure(path) }
         let file: ContextFile

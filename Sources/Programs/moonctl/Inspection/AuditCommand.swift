@@ -64,8 +64,15 @@ struct AuditCommand: ClientCommand {
 
     private var request: Moonraftpb_AuditRequest {
         .with {
-            ($0.id, $0.prefix, $0.since, $0.until) = (id, Data(prefix?.bytes ?? []), since, until)
-            ($0.rejected, $0.writes, $0.plugin, $0.rpc, $0.limit) = (refused, writes, plugin, rpc, last)
+            $0.id = id
+            $0.prefix = Data(prefix?.bytes ?? [])
+            $0.since = since
+            $0.until = until
+            $0.rejected = refused
+            $0.writes = writes
+            $0.plugin = plugin
+            $0.rpc = rpc
+            $0.limit = last
             if let by { $0.user = by }
         }
     }

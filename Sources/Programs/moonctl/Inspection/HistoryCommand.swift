@@ -25,7 +25,9 @@ struct HistoryCommand: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: Moonraftpb_HistoryResponse.self)
         let request = Moonraftpb_HistoryRequest.with {
-            ($0.key, $0.limit, $0.before) = (Data(key.bytes), limit, before)
+            $0.key = Data(key.bytes)
+            $0.limit = limit
+            $0.before = before
         }
         let response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
         try session.print(response)

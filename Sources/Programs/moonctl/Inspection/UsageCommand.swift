@@ -29,8 +29,10 @@ struct UsageCommand: ClientCommand {
         guard depth > 0, limit > 0 else { throw .badArguments("--depth and --limit must be positive") }
         let session = try Session(self, printing: Moonraftpb_UsageResponse.self)
         let request = Moonraftpb_UsageRequest.with {
-            ($0.prefix, $0.separator) = (Data(prefix?.bytes ?? []), Data((separator ?? "").utf8))
-            ($0.depth, $0.limit) = (depth, limit)
+            $0.prefix = Data(prefix?.bytes ?? [])
+            $0.separator = Data((separator ?? "").utf8)
+            $0.depth = depth
+            $0.limit = limit
         }
         try session.print(try await session.call(.usage, request) as Moonraftpb_UsageResponse)
     }

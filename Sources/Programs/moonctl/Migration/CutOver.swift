@@ -38,7 +38,8 @@ struct CutOver {
         let signals = HeldSignals()
         defer { signals.release() }
         let timeouts = (source.timeout, target.timeout)
-        (source.timeout, target.timeout) = (Self.callTimeout, Self.callTimeout)
+        source.timeout = Self.callTimeout
+        target.timeout = Self.callTimeout
         defer { (source.timeout, target.timeout) = timeouts }
         let begin = ContinuousClock.now
         let revision: Int64
@@ -94,7 +95,7 @@ struct CutOver {
                 try await target.finish()
             } catch {
                 // An earlier attempt has succeeded, and its response was lost.
-                if error.message != ApplyError.notImporting.message { throw error }
+                if error.reason != .notImporting { throw error }
             }
         }
         guard let reason else { return }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Moonraft
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftWire
@@ -98,7 +99,7 @@ final class EtcdSource {
             let _: Etcdserverpb_AuthenticateResponse = try await call(.authenticate, Etcdserverpb_AuthenticateRequest())
         } catch {
             if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
-            return error.message != "etcdserver: authentication is not enabled"
+            return error.reason != .authNotEnabled
         }
         return true
     }
@@ -185,13 +186,12 @@ extension ClusterChannel.Options {
 struct LeaseTime {
     var granted, left: Int64
 
-    /// `leasepb.Lease` {1 ID, 2 TTL, 3 RemainingTTL}.
-    func record(_ id: Int64) -> [UInt8] {
-        var writer = ByteWriter(capacity: 32)
-        writer.int64(1, id)
-        writer.int64(2, granted)
-        // A lease that has just expired is revoked by the new cluster.
-        writer.int64(3, max(1, left))
-        return writer.bytes
+    func record(_ id: Int64) -> Format_Lease {
+        .with {
+            $0.id = id
+            $0.ttl = granted
+            // A lease that has just expired is revoked by the new cluster.
+            $0.remainingTtl = max(1, left)
+        }
     }
 }

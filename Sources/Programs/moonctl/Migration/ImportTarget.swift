@@ -1,9 +1,11 @@
 import Moonraft
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStateMachine
 import MoonraftWire
 import NIOCore
+import SwiftProtobuf
 
 /// The Moonraft cluster into which data is imported.
 final class ImportTarget {
@@ -33,19 +35,15 @@ final class ImportTarget {
     /// Sends a step with its lists, which are encoded fields 3 to 5.
     private func send(_ step: ImportStep, _ lists: [UInt8] = []) async throws(CallError) {
         var writer = ByteWriter(capacity: lists.count + 64)
-        step.encode(into: &writer)
+        writer.raw(step.proto.encoded)
         writer.raw(lists)
         let response = try await client.call(.importData, ByteBuffer(bytes: writer.bytes), .once(timeout)).response
-        var numbers: [UInt32: UInt64] = [:]
-        response.withUnsafeReadableBytes { bytes in
-            var reader = ProtoReader(bytes)
-            while let tag = try? reader.next() {
-                if tag.wireType == 0 { numbers[tag.field] = try? reader.uint64(tag) } else { try? reader.skip(tag) }
-            }
+        guard let position = try? Format_ImportPosition(serializedBytes: Array(response.readableBytesView)) else {
+            throw CallError(.internal, "the response to a step of the import is malformed")
         }
-        last = MoonraftMVCC.Revision(main: Int64(bitPattern: numbers[2] ?? 0), sub: Int64(bitPattern: numbers[3] ?? 0))
-        currentSource = numbers[4] ?? 0
-        keyCount = Int64(bitPattern: numbers[5] ?? 0)
+        last = MoonraftMVCC.Revision(main: position.main, sub: position.sub)
+        currentSource = position.source
+        keyCount = position.keyCount
     }
 
     private func step(_ action: ImportStep.Action) -> ImportStep {
@@ -73,29 +71,32 @@ final class ImportTarget {
     /// Sends all users and roles, in place of those that were sent before. If authentication is on in etcd, the next step
     /// needs a user with role root.
     func replace(_ accounts: SourceAccounts) async throws(CallError) {
-        try await replace(.accounts, field: 5, accounts.records) { $0.enablesAuth = accounts.version.isEnabled }
+        try await replace(.accounts, \.accounts, accounts.records) { $0.enablesAuth = accounts.version.isEnabled }
     }
 
     /// Sends all leases, in place of those that were sent before.
-    func replace(leases: [[UInt8]]) async throws(CallError) { try await replace(.leases, field: 4, leases) }
+    func replace(leases: [Format_Lease]) async throws(CallError) { try await replace(.leases, \.leases, leases) }
 
-    private func replace(
-        _ action: ImportStep.Action, field: UInt32, _ items: [[UInt8]],
+    private func replace<Item: SwiftProtobuf.Message>(
+        _ action: ImportStep.Action, _ field: WritableKeyPath<Format_ImportStep, [Item]>, _ items: [Item],
         last finish: (inout ImportStep) -> Void = { _ in }
     ) async throws(CallError) {
         var step = step(action)
         step.isFirst = true
-        var list = ByteWriter()
+        var list = Format_ImportStep()
+        var bytes = 0
         for item in items {
-            if list.count >= Self.batchBytes {
-                try await send(step, list.bytes)
+            if bytes >= Self.batchBytes {
+                try await send(step, list.encoded)
                 step.isFirst = false
-                list = ByteWriter()
+                list = Format_ImportStep()
+                bytes = 0
             }
-            list.message(field, item)
+            list[keyPath: field].append(item)
+            bytes += item.encoded.count
         }
         finish(&step)
-        try await send(step, list.bytes)
+        try await send(step, list.encoded)
     }
 
     /// Opens the cluster to its clients.

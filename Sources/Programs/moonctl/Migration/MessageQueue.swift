@@ -6,7 +6,7 @@ import Synchronization
 /// Passes the messages of a stream from one task to another, which can wait for them with a timeout.
 final class MessageQueue: Sendable {
     /// Beyond this, the messages wait in the stream's flow control window.
-    private static let maximumBytes = 1 << 20
+    private static let maxBytes = 1 << 20
 
     private struct State {
         var messages: Deque<ByteBuffer> = []
@@ -23,7 +23,7 @@ final class MessageQueue: Sendable {
             $0.messages.append(message)
             $0.bytes += message.readableBytes
         }
-        while let change = state.withLock({ $0.bytes > Self.maximumBytes ? $0.nextChange : nil }) {
+        while let change = state.withLock({ $0.bytes > Self.maxBytes ? $0.nextChange : nil }) {
             if await change.wait() == nil { return }
         }
     }
@@ -37,7 +37,8 @@ final class MessageQueue: Sendable {
         }
         var (message, end): (ByteBuffer?, (any Error)?)
         change {
-            (message, end) = ($0.messages.popFirst(), $0.end)
+            message = $0.messages.popFirst()
+            end = $0.end
             $0.bytes -= message?.readableBytes ?? 0
         }
         if message == nil, let end { throw end }

@@ -111,7 +111,7 @@ struct MigrateCommand: ClientCommand {
         to.line("moves:     revision \(there.header.revision), \(there.count) keys with their history")
         to.line("           \(leases.leases.count) leases, \(users.users.count) users, \(roles.roles.count) roles")
         to.line("stays:     \(members.members.count) members, \(alarms.alarms.count) alarms, tokens of users")
-        let longest = AuthState.maximumNameBytes
+        let longest = AuthState.maxNameBytes
         for name in users.users + roles.roles where name.utf8.count > longest {
             to.line("rejected:  the name \(name.prefix(32))... is longer than \(longest) bytes")
         }
@@ -131,7 +131,7 @@ struct MigrateCommand: ClientCommand {
             let response: Etcdserverpb_RangeResponse = try await to.channel.call(.range, everything)
             return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
         } catch {
-            if error.message.contains(CallError.awaitsMigration) { return "empty, and waits for a migration" }
+            if error.reason == .awaitingMigration { return "empty, and waits for a migration" }
             throw CommandError(.error, error.clientText)
         }
     }

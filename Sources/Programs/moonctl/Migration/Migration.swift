@@ -96,10 +96,10 @@ final class Migration {
         do throws(CallError) {
             try await target.begin()
         } catch {
-            if error.message == ApplyError.importing.message {
+            if error.reason == .importing {
                 throw Stop("data of another etcd cluster is already being imported")
             }
-            guard error.message == ApplyError.importOver.message else { throw error }
+            guard error.reason == .importOver else { throw error }
             announce("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
             if try await !source.rejectsWrites() {
                 bar.erase()
@@ -165,7 +165,9 @@ final class Migration {
         _ snapshot: SourceSnapshot, _ summary: SourceSnapshot.Summary, after begin: MoonraftMVCC.Revision,
         full: (RecordBatch) -> Void
     ) throws(BackendFileError) -> (rest: RecordBatch, newest: Int64, hash: UInt32?) {
-        var (batch, newest, hash) = (RecordBatch(), Int64(1), try SnapshotHash(snapshot, summary))
+        var batch = RecordBatch()
+        var newest = Int64(1)
+        var hash = try SnapshotHash(snapshot, summary)
         try snapshot.forEachRecord { revision, key, record in
             newest = revision.main
             hash.add(revision, key, record)

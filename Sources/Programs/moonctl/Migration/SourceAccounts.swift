@@ -1,4 +1,4 @@
-import MoonraftKVCodec
+import MoonraftFormats
 
 /// etcd's users and roles, and whether it checks them.
 struct SourceAccounts {
@@ -9,8 +9,7 @@ struct SourceAccounts {
     }
 
     var version = Version(revision: 0, isEnabled: false)
-    /// Encoded for ``ImportTarget/replace(_:)``.
-    private(set) var records: [[UInt8]] = []
+    private(set) var records: [Format_ImportStep.Account] = []
 
     /// Takes a pair of the buckets `auth`, `authUsers` and `authRoles`.
     mutating func take(_ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
@@ -20,11 +19,12 @@ struct SourceAccounts {
             if key.elementsEqual("authRevision".utf8) { version.revision = value.bigEndianNumber }
             if key.elementsEqual("authEnabled".utf8) { version.isEnabled = value.first == 1 }
         }
-        var writer = ByteWriter()
-        writer.data(1, bucket)
-        writer.data(2, key)
-        writer.data(3, value)
-        records.append(writer.bytes)
+        records.append(
+            .with {
+                $0.bucket = .init(bucket)
+                $0.key = .init(key)
+                $0.value = .init(value)
+            })
     }
 }
 

@@ -4,7 +4,7 @@ import DequeModule
 /// long as it follows.
 struct SourceCompactions {
     private static let interval = Duration.seconds(60)
-    private static let maximumMarks = 1000
+    private static let maxMarks = 1000
 
     /// Revisions of the past, in ascending order.
     private var marks: Deque<Int64> = []
@@ -24,7 +24,7 @@ struct SourceCompactions {
         var newest: Int64?
         while let mark = marks.first, try await isCompacted(mark) { newest = marks.removeFirst() }
         if marks.last ?? 0 < current { marks.append(current) }
-        if marks.count > Self.maximumMarks { marks.removeFirst() }
+        if marks.count > Self.maxMarks { marks.removeFirst() }
         return newest
     }
 }

@@ -146,7 +146,8 @@ private struct ReceivedBytes {
 
     private mutating func write() throws(CallError) {
         var rest = buffer.dropLast(Self.digestBytes)
-        let (start, count) = (byteCount, rest.count)
+        let start = byteCount
+        let count = rest.count
         rest.withUnsafeBytes { hash.update($0) }
         byteCount += UInt64(count)
         while !rest.isEmpty {

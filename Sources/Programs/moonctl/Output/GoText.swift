@@ -70,12 +70,6 @@ enum GoText {
 
 }
 
-extension String {
-    func trimmingSuffix(_ suffix: String) -> String {
-        hasSuffix(suffix) ? String(dropLast(suffix.count)) : self
-    }
-}
-
 /// Splits bytes into UTF-8 characters. As in Go, invalid bytes are returned one at a time.
 struct UTF8Scanner {
     enum Chunk: Equatable {

@@ -29,7 +29,7 @@ extension JSONValue {
 /// The part of `plugin status` that shows where shadows differ, on all members together.
 enum ShadowReport {
     /// The JSON output has all that the members keep.
-    private static let maximumRequests = 10
+    private static let maxRequests = 10
 
     static func lines(_ entries: [PluginEntry]) -> [String] {
         let shadows = entries.filter { $0.plugin.differences != nil }
@@ -40,7 +40,8 @@ enum ShadowReport {
 
     /// - Parameter members: the same shadow on each member; not empty.
     private static func lines(ofShadow members: [PluginEntry]) -> [String] {
-        let (id, original) = (members[0].plugin.id, members[0].plugin.shadowOf ?? "")
+        let id = members[0].plugin.id
+        let original = members[0].plugin.shadowOf ?? ""
         let counts = Dictionary(members.flatMap { Array($0.plugin.differences?.counts ?? [:]) }, uniquingKeysWith: &+)
         let total = counts.values.reduce(0, &+)
         let hooks = counts.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
@@ -49,7 +50,7 @@ enum ShadowReport {
         let requests = members.flatMap { member in
             (member.plugin.differences?.recent ?? []).map { (endpoint: member.endpoint, fields: $0) }
         }
-        let latest = requests.sorted { $0.fields["time"] ?? "" < $1.fields["time"] ?? "" }.suffix(maximumRequests)
+        let latest = requests.sorted { $0.fields["time"] ?? "" < $1.fields["time"] ?? "" }.suffix(maxRequests)
         for (endpoint, fields) in latest.reversed() {
             let place = "\((fields["time"] ?? "").prefix(19))Z \(endpoint) \(fields["hook"] ?? "")"
             lines += TerminalText.wrap(place, indent: 2, hanging: 2)

@@ -14,7 +14,7 @@ struct ProbeFailure: Error, Sendable {
 /// URLs.
 final class ClusterProbe: Sendable {
     /// More than any cluster has members.
-    private static let maximumEndpoints = 32
+    private static let maxEndpoints = 32
 
     private let options: GlobalOptions
     private let interval: Duration
@@ -31,7 +31,7 @@ final class ClusterProbe: Sendable {
     /// Starts polling an endpoint. Does nothing if it is already being polled.
     func follow(_ endpoint: Endpoint) {
         let isNew = histories.withLock { histories in
-            guard histories[endpoint.description] == nil, histories.count < Self.maximumEndpoints else { return false }
+            guard histories[endpoint.description] == nil, histories.count < Self.maxEndpoints else { return false }
             histories[endpoint.description] = MemberHistory()
             return true
         }

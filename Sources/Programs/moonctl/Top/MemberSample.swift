@@ -62,7 +62,8 @@ struct MemberHistory: Sendable {
     func rate(_ name: String, where isWanted: ([String: String]) -> Bool = { _ in true }) -> Double? {
         guard let pages else { return nil }
         func sum(_ page: MetricsPage) -> Double { page[name].reduce(0) { $0 + (isWanted($1.labels) ? $1.value : 0) } }
-        let (new, old) = (sum(pages.new), sum(pages.old))
+        let new = sum(pages.new)
+        let old = sum(pages.old)
         // A member that was restarted counts from the beginning.
         return (new >= old ? new - old : new) / pages.seconds
     }

@@ -14,7 +14,7 @@ final class AccessControl {
     typealias Authorization = (decision: Decision, user: SignedInUser?)
 
     /// The size of this loop's token cache. At the limit the cache is cleared.
-    private static let maximumRemembered = 4096
+    private static let maxRemembered = 4096
     /// How long a token is cached. The next lookup marks its session as still in use.
     private static let rememberedNanoseconds: UInt64 = 1_000_000_000
 
@@ -143,7 +143,7 @@ final class AccessControl {
         refresh()
         if let known = users[name] { return known }
         guard let user = SignedInUser(name, auth) else { return nil }
-        if users.count >= Self.maximumRemembered { users = [:] }
+        if users.count >= Self.maxRemembered { users = [:] }
         users[name] = user
         return user
     }
@@ -197,7 +197,7 @@ final class AccessControl {
             return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
-        if byToken.count >= Self.maximumRemembered { byToken = [:] }
+        if byToken.count >= Self.maxRemembered { byToken = [:] }
         byToken[token] = CacheEntry(user: user, until: now &+ Self.rememberedNanoseconds)
         return .success(user)
     }

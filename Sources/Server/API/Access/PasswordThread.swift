@@ -8,19 +8,19 @@ import Synchronization
 /// One thread for the passwords of the cluster's users.
 final class PasswordThread: Sendable {
     /// bcrypt truncates longer passwords, so they are rejected, as in etcd.
-    static let maximumPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
+    static let maxPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
 
     /// Limits for queued passwords, in total and per client. A proxy may have many users behind it.
-    private static let maximumWaiting = 1024
-    private static let maximumWaitingOfOne = 256
+    private static let maxWaiting = 1024
+    private static let maxWaitingOfOne = 256
 
     private typealias Job = @Sendable (PasswordThread) -> Void
 
     private enum Signal { case job, stop }
 
-    private let jobs = LoginQueue<Job>(limit: maximumWaiting, limitForEach: maximumWaitingOfOne)
+    private let jobs = LoginQueue<Job>(limit: maxWaiting, limitForEach: maxWaitingOfOne)
     /// Wakes the thread.
-    private let signals = Mailbox<Signal>(capacity: maximumWaiting)
+    private let signals = Mailbox<Signal>(capacity: maxWaiting)
     private let isStopping = Atomic<Bool>(false)
     private let thread = Mutex<OwnedThread?>(nil)
     private let cost: Int
@@ -93,7 +93,7 @@ final class PasswordThread: Sendable {
     }
 
     private static func hash(_ password: [UInt8], cost: Int) -> String? {
-        if password.count > maximumPasswordBytes { return nil }
+        if password.count > maxPasswordBytes { return nil }
         let salt = (0..<Int(MOONRAFT_BCRYPT_SALT_BYTES)).map { _ in UInt8.random(in: 0...255) }
         var hash = [CChar](repeating: 0, count: Int(MOONRAFT_BCRYPT_HASH_BYTES))
         guard moonraft_bcrypt_hash(password, password.count, Int32(cost), salt, &hash) == 0 else { return nil }

@@ -1,5 +1,6 @@
 // The checks of an admission. Each runs again after it has waited, so it must not have an effect before its wait.
 
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
@@ -143,7 +144,7 @@ extension Admission {
 
     private func recordDecision() -> Decision {
         guard let evaluation else { return .allow }
-        if !state.warnings.isEmpty { call.addTrailers(state.warnings.map { ("moonraft-plugin-warning", $0) }) }
+        if !state.warnings.isEmpty { call.addTrailers(state.warnings.map { (Trailer.warning, $0) }) }
         request.trail = evaluation.record(state.rejection)
         return evaluation.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
     }
@@ -152,7 +153,8 @@ extension Admission {
 
     /// Logs a rejection, and gives the request an audit trail if it has none. Returns the status for the client.
     func recordRejection(_ status: RPCStatus, _ message: UnsafeRawBufferPointer) -> RPCStatus {
-        let (check, user) = (state.check, request.user)
+        let check = state.check
+        let user = request.user
         // A request that failed the `decodingCost` check is too costly to decode.
         let decodable = check == .decodingCost ? UnsafeRawBufferPointer(start: nil, count: 0) : message
         if evaluation?.isRecorded != true {
@@ -175,5 +177,6 @@ extension Admission {
 
 extension RPCStatus {
     static let pluginsMissing = RPCStatus(
-        .unavailable, "moonraft: this member has not loaded the plugins of the cluster; see its log")
+        .unavailable, "moonraft: this member has not loaded the plugins of the cluster; see its log",
+        reason: .memberNotServing)
 }

@@ -40,7 +40,7 @@ extension Admission {
             guard let record = evaluation?.requiredRecord, let gate = path.gate else {
                 preconditionFailure("a request to \(method) waits for an audit record, but has none")
             }
-            gate.outbox.whenWritten(record) { resume($0.map { RPCStatus(.failedPrecondition, $0) }) }
+            gate.outbox.whenWritten(record, resume)
         }
     }
 
@@ -120,7 +120,7 @@ extension Admission {
             default: preconditionFailure("a query for the keys of a lease got \(response)")
             }
         }
-        if !context.node.leaseKeys(id, atMost: PluginRequest.maximumLeaseKeys, query, context.turns) {
+        if !context.node.leaseKeys(id, atMost: PluginRequest.maxLeaseKeys, query, context.turns) {
             body(.failure(.tooManyRequests))
         }
     }

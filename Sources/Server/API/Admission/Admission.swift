@@ -96,7 +96,9 @@ final class Admission {
         var request = request
         request.trail = nil
         let next = Admission(request, method, [.retry] + state.checks.drop { $0 == .retry }, for: client)
-        (next.identity, next.script, next.attempts) = (identity, script, attempts)
+        next.identity = identity
+        next.script = script
+        next.attempts = attempts
         return {
             next.path.gate?.engine.conflicts.add(1, ordering: .relaxed)
             message.withUnsafeBytes { next.run($0, then: completion) }

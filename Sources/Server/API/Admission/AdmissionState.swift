@@ -154,7 +154,8 @@ struct AdmissionState: Equatable {
     }
 
     private mutating func run(at next: Int) -> Action {
-        (position, phase) = (next, .checking)
+        position = next
+        phase = .checking
         return .run(check)
     }
 

@@ -87,7 +87,9 @@ final class HookEvaluation {
         run {
             let (decision, result) = chain.run(script.call, &request, identity)
             guard decision.isAllowed else { return decision }
-            (self.script, script.result, script.revision) = (script, result, chain.reads?.revision)
+            self.script = script
+            script.result = result
+            script.revision = chain.reads?.revision
             return decision
         }
     }
@@ -172,7 +174,8 @@ final class HookEvaluation {
     /// - Parameter attempts: nil if the scripts have read nothing.
     func checkConflicts(_ attempts: Attempts?, messageBytes: Int) -> Decision {
         guard var draft else { return .allow }
-        let (queue, reads) = (gate.conflicts, draft.reads.isEmpty ? nil : chain.reads)
+        let queue = gate.conflicts
+        let reads = draft.reads.isEmpty ? nil : chain.reads
         if let attempts, let reads {
             let next = gate.context.status.appliedIndex.load(ordering: .relaxed) &+ 1
             attempts.footprint = ConflictQueue.Footprint(
@@ -184,20 +187,18 @@ final class HookEvaluation {
                 attempts.reader = reads.plugins[0]
                 return run { .wait(for: .turn) }
             }
-            (draft.claimMilliseconds, draft.isRetry) = (
-                attempts.claimMilliseconds(roundTrip: queue.roundTrip), attempts.losses > 0
-            )
+            draft.claimMilliseconds = attempts.claimMilliseconds(roundTrip: queue.roundTrip)
+            draft.isRetry = attempts.losses > 0
         }
         draft.proposer = queue.proposer
         let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
         let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
         let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [])
-        let (size, limit) = (
-            proposed.encoded.count + (changedMessage?.count ?? messageBytes), gate.context.options.maxRequestBytes
-        )
+        let size = proposed.encoded.count + (changedMessage?.count ?? messageBytes)
+        let limit = gate.context.options.maxRequestBytes
         guard size <= limit else {
             let text = "with what it has read and added, the request has more than \(limit) bytes"
-            return .deny(RPCStatus(.invalidArgument, "plugin \(plugin): \(text)"))
+            return .deny(RPCStatus(.invalidArgument, plugin: plugin, text))
         }
         if let reads { proposed.publish(request.ops, after: reads, in: queue) }
         additions = proposed
@@ -232,7 +233,10 @@ final class HookEvaluation {
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()
-        if let own = script?.call.request { (audited.rpc, audited.ops) = (own.rpc, own.ops + audited.ops) }
+        if let own = script?.call.request {
+            audited.rpc = own.rpc
+            audited.ops = own.ops + audited.ops
+        }
         if calledMethod == .importData { audited.rpc = .importData }
         return audited
     }

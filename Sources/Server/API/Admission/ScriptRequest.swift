@@ -19,7 +19,7 @@ final class ScriptRequest {
     /// The state of the timer once the entry of the last evaluation is applied.
     var timerStep: TimerStep? {
         guard var step else { return nil }
-        step.state.cursor = step.state.steps < ScriptCall.maximumSteps ? result : nil
+        step.state.cursor = step.state.steps < ScriptCall.maxSteps ? result : nil
         return step
     }
 }

@@ -9,6 +9,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftWire
 
 /// One Lock or Campaign call.
 final class CandidacyCall: CallHandler, RangeFollower {
@@ -23,16 +24,12 @@ final class CandidacyCall: CallHandler, RangeFollower {
         var prefix: [UInt8] { name + [UInt8(ascii: "/")] }
         var key: [UInt8] { prefix + Array(String(lease, radix: 16).utf8) }
 
-        init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
-            var reader = ProtoReader(message)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: name = [UInt8](try reader.slice(tag))
-                case 2: lease = try reader.int64(tag)
-                case 3: value = [UInt8](try reader.slice(tag))
-                default: try reader.skip(tag)
-                }
-            }
+        /// A LockRequest is a CampaignRequest without a value.
+        init(_ message: UnsafeRawBufferPointer) throws(RPCStatus) {
+            let request: V3electionpb_CampaignRequest = try decodeMessage(message)
+            name = Array(request.name)
+            lease = request.lease
+            value = Array(request.value)
         }
     }
 
@@ -72,10 +69,10 @@ final class CandidacyCall: CallHandler, RangeFollower {
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard candidate == nil else { return }
         let request: Candidate
-        do throws(DecodeError) {
+        do throws(RPCStatus) {
             request = try Candidate(message)
         } catch {
-            return call.finish(.undecodable(error))
+            return call.finish(error)
         }
         guard request.name.count <= ConcurrencyReads.maxNameBytes else { return call.finish(.nameTooLong) }
         candidate = request
@@ -154,7 +151,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     private func look() {
         guard !isLooking, let candidate, let place else { return }
         isLooking = true
-        let range = ConcurrencyRange.newest(of: candidate.prefix, before: place.revision)
+        let range = ConcurrencyRange.newest(of: candidate.prefix, before: place.revision).encoded
         queues.reads.first(range, while: { [self] in call.isOpen }) { [self] outcome in
             isLooking = false
             guard call.isOpen else { return leave() }
@@ -218,19 +215,19 @@ final class CandidacyCall: CallHandler, RangeFollower {
 
     private func respond(revision: Int64) {
         guard call.isOpen, let candidate, let place else { return leave() }
-        var body = ByteWriter(capacity: 64 + 2 * candidate.key.count)
+        let body: [UInt8]
         switch purpose {
-        case .lock: body.data(2, candidate.key)
+        case .lock: body = V3lockpb_LockResponse.with { $0.key = .init(candidate.key) }.encoded
         case .campaign:
-            body.nested(2) { leader in
-                leader.data(1, candidate.name)
-                leader.data(2, candidate.key)
-                leader.int64(3, place.revision)
-                leader.int64(4, candidate.lease)
-            }
+            var response = V3electionpb_CampaignResponse()
+            response.leader.name = .init(candidate.name)
+            response.leader.key = .init(candidate.key)
+            response.leader.rev = place.revision
+            response.leader.lease = candidate.lease
+            body = response.encoded
         }
         hasResponded = true
-        context.respond(call, revision: revision, term: context.term, body: body.bytes)
+        context.respond(call, revision: revision, term: context.term, body: body)
         // The response was rejected, for example because the client does not read. The client then does not hold the
         // lock.
         if call.code != .ok { leave() }

@@ -8,6 +8,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftWire
 import NIOCore
 
 extension RequestPath {
@@ -120,11 +121,11 @@ extension RequestPath {
     ) {
         if lease != 0 { return then(.success(lease)) }
         let id = Int64.random(in: 1 ... .max)
-        let seconds: Int64 = 60
-        var grant = ByteWriter(capacity: 16)
-        grant.int64(1, seconds)
-        grant.int64(2, id)
-        carryOut(.leaseGrant, .leaseGrant, grant.bytes, for: client) { then($0.map { _ in id }) }
+        let grant = Etcdserverpb_LeaseGrantRequest.with {
+            $0.ttl = 60
+            $0.id = id
+        }
+        carryOut(.leaseGrant, .leaseGrant, grant.encoded, for: client) { then($0.map { _ in id }) }
     }
 
     // MARK: Keys of candidates
@@ -149,7 +150,8 @@ extension RequestPath {
     private func giveUpLater(_ txn: [UInt8], _ attempts: Int) {
         guard attempts > 0 else { return }
         let loop = context.loop
-        let again = LoopContinuation { [weak self] (_: Void) in self?.giveUp(txn, attempts: attempts) }
+        let again = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.giveUp(txn, attempts: attempts)
+        }
         loop.eventLoop.scheduleTask(in: .seconds(1)) { loop.batch { again.body(()) } }
     }
 }

@@ -64,7 +64,7 @@ final class ConcurrencyReads {
         if isScheduled || jobs.isEmpty || longReads >= Self.maxLongReads { return }
         isScheduled = true
         let loop = context.loop
-        let back = LoopContinuation { [weak self] (_: Void) in self?.round() }
+        let back = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.round() }
         loop.eventLoop.execute { loop.batch { back.body(()) } }
     }
 

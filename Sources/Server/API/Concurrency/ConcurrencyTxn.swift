@@ -1,7 +1,9 @@
 // The messages for locks and elections: three transactions, and the reads of a queue.
 
+import FoundationEssentials
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftWire
 
 /// A key in a queue, with its value.
 struct QueuedKey: Equatable {
@@ -21,141 +23,106 @@ struct QueuedKey: Equatable {
         modRevision = view.modRevision
         self.record = [UInt8](record)
     }
+
+    init(_ pair: Mvccpb_KeyValue) {
+        key = Array(pair.key)
+        createRevision = pair.createRevision
+        modRevision = pair.modRevision
+        record = pair.encoded
+    }
 }
 
-/// The reads of a queue, as RangeRequest messages.
+/// The reads of a queue.
 enum ConcurrencyRange {
     /// Reads the oldest key below a prefix. It is the first in the queue.
-    static func head(of prefix: [UInt8]) -> [UInt8] {
-        var range = ByteWriter(capacity: 32 + 2 * prefix.count)
-        head(of: prefix, into: &range)
-        return range.bytes
-    }
-
-    static func head(of prefix: [UInt8], into range: inout ByteWriter) {
-        bounds(prefix, SortOrder.ascend, into: &range)
+    static func head(of prefix: [UInt8]) -> Etcdserverpb_RangeRequest {
+        .with {
+            $0.key = Data(prefix)
+            $0.rangeEnd = Data(end(of: prefix))
+            $0.limit = 1
+            $0.sortOrder = .ascend
+            $0.sortTarget = .create
+        }
     }
 
     /// Reads the newest key below a prefix that was created before a revision. This is the key to wait for.
-    static func newest(of prefix: [UInt8], before revision: Int64) -> [UInt8] {
-        var range = ByteWriter(capacity: 48 + 2 * prefix.count)
-        bounds(prefix, SortOrder.descend, into: &range)
-        range.int64(13, revision - 1)
-        return range.bytes
-    }
-
-    private static func bounds(_ prefix: [UInt8], _ order: Int32, into range: inout ByteWriter) {
-        range.data(1, prefix)
-        range.data(2, end(of: prefix))
-        range.int64(3, 1)
-        range.int64(5, Int64(order))
-        range.int64(6, Int64(SortTarget.create))
+    static func newest(of prefix: [UInt8], before revision: Int64) -> Etcdserverpb_RangeRequest {
+        var range = head(of: prefix)
+        range.sortOrder = .descend
+        range.maxCreateRevision = revision - 1
+        return range
     }
 
     /// The end of the range of keys with a prefix. The prefix must end with "/".
     static func end(of prefix: [UInt8]) -> [UInt8] { prefix.dropLast() + [UInt8(ascii: "/") + 1] }
 
-    /// The first KeyValue (field 2) of a RangeResponse.
+    /// The first key of an encoded RangeResponse.
     static func firstRecord(_ response: UnsafeRawBufferPointer) -> QueuedKey? {
-        var reader = ProtoReader(response)
-        while let tag = try? reader.next() {
-            if tag.field == 2 { return (try? reader.slice(tag)).flatMap { try? QueuedKey($0) } }
-            do { try reader.skip(tag) } catch { return nil }
-        }
-        return nil
+        (try? Etcdserverpb_RangeResponse(decoding: response))?.kvs.first.map(QueuedKey.init)
     }
 }
 
-/// The transactions, as TxnRequest messages.
+/// The transactions, as encoded TxnRequest messages.
 enum ConcurrencyTxn {
     /// Creates the key unless it exists. The response contains the first key of the queue and, if the key existed, the
     /// key itself. Plugins see both reads, as they do when a client library sends them.
     static func enter(key: [UInt8], value: [UInt8], lease: Int64, prefix: [UInt8]) -> [UInt8] {
-        var txn = ByteWriter(capacity: 128 + 4 * key.count + value.count)
-        compareCreation(of: key, with: 0, into: &txn)
-        put(key: key, value: value, lease: lease, into: &txn)
-        txn.nested(2) { op in op.nested(1) { ConcurrencyRange.head(of: prefix, into: &$0) } }
-        txn.nested(3) { op in op.nested(1) { $0.data(1, key) } }
-        txn.nested(3) { op in op.nested(1) { ConcurrencyRange.head(of: prefix, into: &$0) } }
-        return txn.bytes
+        let head = Etcdserverpb_RequestOp.with { $0.requestRange = ConcurrencyRange.head(of: prefix) }
+        var txn = ifCreated(key, at: 0)
+        txn.success = [put(key: key, value: value, lease: lease), head]
+        txn.failure = [.with { $0.requestRange.key = Data(key) }, head]
+        return txn.encoded
     }
 
     /// Decodes the response to ``enter(key:value:lease:prefix:)``.
     ///
     /// - Returns: whether the key is new; the key, if it existed before; and the first key of the queue.
     static func entered(_ body: [UInt8]) -> (isNew: Bool, found: QueuedKey?, head: QueuedKey?) {
-        let (succeeded, ranges) = response(body)
-        return (succeeded, succeeded ? nil : ranges.first ?? nil, ranges.count == 2 ? ranges[1] : nil)
+        guard let response = try? Etcdserverpb_TxnResponse(serializedBytes: body) else { return (false, nil, nil) }
+        let keys = response.responses.map { $0.responseRange.kvs.first.map(QueuedKey.init) }
+        return (response.succeeded, response.succeeded ? nil : keys.first ?? nil, keys.count == 2 ? keys[1] : nil)
     }
 
     /// Sets the value of the key if its create revision is still `revision`.
     static func proclaim(key: [UInt8], madeAt revision: Int64, value: [UInt8], lease: Int64) -> [UInt8] {
-        var txn = ByteWriter(capacity: 64 + 2 * key.count + value.count)
-        compareCreation(of: key, with: revision, into: &txn)
-        put(key: key, value: value, lease: lease, into: &txn)
-        return txn.bytes
+        var txn = ifCreated(key, at: revision)
+        txn.success = [put(key: key, value: value, lease: lease)]
+        return txn.encoded
     }
 
     /// Deletes the key if its create revision is still `revision`.
     static func leave(key: [UInt8], madeAt revision: Int64) -> [UInt8] {
-        var txn = ByteWriter(capacity: 64 + 2 * key.count)
-        compareCreation(of: key, with: revision, into: &txn)
-        txn.nested(2) { op in op.nested(3) { $0.data(1, key) } }
-        return txn.bytes
+        var txn = ifCreated(key, at: revision)
+        txn.success = [.with { $0.requestDeleteRange.key = Data(key) }]
+        return txn.encoded
     }
 
     /// Whether the compares of a transaction succeeded, according to its response.
-    static func succeeded(_ body: [UInt8]) -> Bool { response(body).succeeded }
-
-    private static func put(key: [UInt8], value: [UInt8], lease: Int64, into txn: inout ByteWriter) {
-        txn.nested(2) { op in
-            op.nested(2) { put in
-                put.data(1, key)
-                put.data(2, value)
-                put.int64(3, lease)
-            }
-        }
+    static func succeeded(_ body: [UInt8]) -> Bool {
+        (try? Etcdserverpb_TxnResponse(serializedBytes: body))?.succeeded == true
     }
 
-    /// Compares the create revision (target CREATE = 1). Revision 0 is the default value and need not be encoded.
-    private static func compareCreation(
-        of key: [UInt8], with revision: Int64, into txn: inout ByteWriter
-    ) {
-        txn.nested(1) { compare in
-            compare.int64(2, 1)
-            compare.data(3, key)
-            compare.int64(5, revision)
+    private static func put(key: [UInt8], value: [UInt8], lease: Int64) -> Etcdserverpb_RequestOp {
+        let put = Etcdserverpb_PutRequest.with {
+            $0.key = Data(key)
+            $0.value = Data(value)
+            $0.lease = lease
         }
+        return .with { $0.requestPut = put }
     }
 
-    /// Decodes a TxnResponse: {2 succeeded, 3 responses}. Returns the first key that each response contains.
-    private static func response(_ body: [UInt8]) -> (succeeded: Bool, ranges: [QueuedKey?]) {
-        body.withUnsafeBytes { bytes in
-            var succeeded = false
-            var ranges: [QueuedKey?] = []
-            var reader = ProtoReader(bytes)
-            while let tag = try? reader.next() {
-                do {
-                    switch tag.field {
-                    case 2: succeeded = try reader.bool(tag)
-                    case 3: ranges.append(range(try reader.slice(tag)))
-                    default: try reader.skip(tag)
-                    }
-                } catch {
-                    break
-                }
-            }
-            return (succeeded, ranges)
+    /// A transaction that compares the create revision of a key. It is 0 for a key that does not exist.
+    private static func ifCreated(_ key: [UInt8], at revision: Int64) -> Etcdserverpb_TxnRequest {
+        let compare = Etcdserverpb_Compare.with {
+            $0.target = .create
+            $0.key = Data(key)
+            $0.createRevision = revision
         }
+        return .with { $0.compare = [compare] }
     }
+}
 
-    /// ResponseOp: {1 RangeResponse, 2 PutResponse, …}.
-    private static func range(_ response: UnsafeRawBufferPointer) -> QueuedKey? {
-        var reader = ProtoReader(response)
-        while let tag = try? reader.next() {
-            guard let slice = try? reader.slice(tag) else { return nil }
-            if tag.field == 1 { return ConcurrencyRange.firstRecord(slice) }
-        }
-        return nil
-    }
+/// The response of Leader and Observe for a stored record, without its header.
+func leaderResponse(_ record: [UInt8]) -> V3electionpb_LeaderResponse {
+    .with { $0.kv = (try? Mvccpb_KeyValue(serializedBytes: record)) ?? Mvccpb_KeyValue() }
 }

@@ -5,6 +5,7 @@ import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftWire
 
 /// The short calls of the Lock and Election services of one event loop.
 final class ElectionService {
@@ -14,51 +15,15 @@ final class ElectionService {
 
     init(_ queues: ConcurrencyContext) { self.queues = queues }
 
-    /// The LeaderKey message: {1 name, 2 key, 3 create revision, 4 lease}.
-    private struct LeaderKey {
-        var key: [UInt8] = []
-        var revision: Int64 = 0
-        var lease: Int64 = 0
-
-        init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
-            var reader = ProtoReader(message)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 2: key = [UInt8](try reader.slice(tag))
-                case 3: revision = try reader.int64(tag)
-                case 4: lease = try reader.int64(tag)
-                default: try reader.skip(tag)
-                }
-            }
-        }
-    }
-
-    /// The fields of all requests here. Field 1 is a leader, a key or a name; field 2 is a value.
-    private struct Fields {
-        var first: UnsafeRawBufferPointer?
-        var value: [UInt8] = []
-
-        init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
-            var reader = ProtoReader(message)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: first = try reader.slice(tag)
-                case 2: value = [UInt8](try reader.slice(tag))
-                default: try reader.skip(tag)
-                }
-            }
-        }
-    }
-
     // MARK: Calls
 
     func unlock(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        guard let key = try Fields(message).first, !key.isEmpty else {
+        let unlock: V3lockpb_UnlockRequest = try decodeMessage(message)
+        guard !unlock.key.isEmpty else {
             throw RPCStatus(.unknown, "etcdserver: key is not provided")
         }
-        var delete = ByteWriter(capacity: 16 + key.count)
-        delete.data(1, key)
-        path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: OriginalClient(request.call, path)) {
+        let delete = Etcdserverpb_DeleteRangeRequest.with { $0.key = unlock.key }
+        path.carryOut(.deleteRange, .deleteRange, delete.encoded, for: OriginalClient(request.call, path)) {
             [context] outcome in
             switch outcome {
             case .failure(let status): request.reject(status)
@@ -68,8 +33,9 @@ final class ElectionService {
     }
 
     func proclaim(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let fields = try Fields(message)
-        guard let leader = try fields.first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
+        let proclaim: V3electionpb_ProclaimRequest = try decodeMessage(message)
+        guard proclaim.hasLeader else { throw RPCStatus.missingLeaderKey }
+        let leader = proclaim.leader
         let client = OriginalClient(request.call, path)
         path.withLease(leader.lease, for: client) { [self] lease in
             switch lease {
@@ -78,7 +44,7 @@ final class ElectionService {
                 // The client may have cancelled while the lease was granted.
                 guard request.call.isOpen else { return request.reject(.abandoned) }
                 let txn = ConcurrencyTxn.proclaim(
-                    key: leader.key, madeAt: leader.revision, value: fields.value, lease: lease)
+                    key: Array(leader.key), madeAt: leader.rev, value: Array(proclaim.value), lease: lease)
                 run(txn, request, client) { $0 ? nil : .notLeader }
             }
         }
@@ -86,15 +52,16 @@ final class ElectionService {
 
     /// If the leader has already lost its key, this changes nothing and is not an error.
     func resign(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        guard let leader = try Fields(message).first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
-        let txn = ConcurrencyTxn.leave(key: leader.key, madeAt: leader.revision)
+        let resign: V3electionpb_ResignRequest = try decodeMessage(message)
+        guard resign.hasLeader else { throw RPCStatus.missingLeaderKey }
+        let txn = ConcurrencyTxn.leave(key: Array(resign.leader.key), madeAt: resign.leader.rev)
         run(txn, request, OriginalClient(request.call, path)) { _ in nil }
     }
 
     func leader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let name = try Fields(message).first.map { [UInt8]($0) } ?? []
+        let name = Array((try decodeMessage(message) as V3electionpb_LeaderRequest).name)
         guard name.count <= ConcurrencyReads.maxNameBytes else { throw RPCStatus.nameTooLong }
-        ConcurrencyRange.head(of: name + [UInt8(ascii: "/")]).withUnsafeBytes { range in
+        ConcurrencyRange.head(of: name + [UInt8(ascii: "/")]).encoded.withUnsafeBytes { range in
             request.admit(.range, range) { [self] request, range in read(request, [UInt8](range)) }
         }
     }
@@ -108,9 +75,7 @@ final class ElectionService {
                     if let status = range.withUnsafeBytes({ request.rejection(.range, $0) }) {
                         return request.reject(status)
                     }
-                    var body = ByteWriter(capacity: 16 + found.record.count)
-                    body.message(2, found.record)
-                    request.respond(revision: revision, term: context.term, body: body.bytes)
+                    request.respond(revision: revision, term: context.term, body: leaderResponse(found.record).encoded)
                 case .success:
                     // The audit record describes the read, which succeeded.
                     var request = request

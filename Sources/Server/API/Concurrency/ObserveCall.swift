@@ -5,6 +5,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftWire
 
 /// One Observe call.
 final class ObserveCall: CallHandler, RangeFollower {
@@ -44,17 +45,14 @@ final class ObserveCall: CallHandler, RangeFollower {
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard !hasRequest else { return }
         hasRequest = true
-        var name: [UInt8] = []
-        do throws(DecodeError) {
-            var reader = ProtoReader(message)
-            while let tag = try reader.next() {
-                if tag.field == 1 { name = [UInt8](try reader.slice(tag)) } else { try reader.skip(tag) }
-            }
+        let name: [UInt8]
+        do {
+            name = Array(try V3electionpb_LeaderRequest(decoding: message).name)
         } catch {
             return call.finish(.undecodableMessage(error))
         }
         guard name.count <= ConcurrencyReads.maxNameBytes else { return call.finish(.nameTooLong) }
-        let range = ConcurrencyRange.head(of: name + [UInt8(ascii: "/")])
+        let range = ConcurrencyRange.head(of: name + [UInt8(ascii: "/")]).encoded
         Request(call, queues.path).admit(.observe, message, checks: [.user]) { [self] request, _ in
             caller = request.caller
             range.withUnsafeBytes { range in
@@ -66,14 +64,17 @@ final class ObserveCall: CallHandler, RangeFollower {
     /// The plugins have allowed the read. The call also needs their permission to watch the election's keys.
     private func admitted(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let bounds = try RangeRequestView(message)
-        let (range, key, end) = ([UInt8](message), [UInt8](bounds.key), [UInt8](bounds.rangeEnd))
+        let range = [UInt8](message)
+        let key = [UInt8](bounds.key)
+        let end = [UInt8](bounds.rangeEnd)
         trail = request.trail
         // The call may have ended while a required audit record was written.
         if isClosed { return completed(.abandoned) }
-        var watch = ByteWriter(capacity: 16 + key.count + end.count)
-        watch.data(1, key)
-        watch.data(2, end)
-        watch.bytes.withUnsafeBytes { watch in
+        let watch = Etcdserverpb_WatchCreateRequest.with {
+            $0.key = .init(key)
+            $0.rangeEnd = .init(end)
+        }
+        watch.encoded.withUnsafeBytes { watch in
             var watching = request
             watching.trail = nil
             watching.admit(.watch, watch) { [self] watching, _ in
@@ -162,7 +163,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         sentRevision = modRevision
         var response = ByteWriter(capacity: 64 + record.count)
         context.header.append(to: &response, revision: revision, term: context.term)
-        response.message(2, record)
+        response.raw(leaderResponse(Array(record)).encoded)
         call.send(response.bytes)
     }
 

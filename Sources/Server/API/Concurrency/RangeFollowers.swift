@@ -48,7 +48,7 @@ final class RangeFollowers {
     /// Subscribes to the event bus. Events are queued only while there are followers.
     func subscribe() {
         let loop = context.loop
-        let wake = LoopContinuation { [weak self] (_: Void) in self?.drain() }
+        let wake = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.drain() }
         let subscriber = EventSubscriber(
             maxEvents: context.options.eventQueueLength, maxBytes: context.options.eventQueueBytes,
             startRevision: context.node.store.currentRevision, isActive: false,

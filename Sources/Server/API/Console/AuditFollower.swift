@@ -1,5 +1,6 @@
 // Reads new audit records for the console without blocking on their disk.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginTools
@@ -11,20 +12,20 @@ final class AuditFollower {
 
     /// Nil while a thread reads.
     private var tail: AuditTail?
-    private let results = Mailbox<UnsafeTransfer<(tail: AuditTail, lines: AuditTail.Lines)>>(capacity: 1)
+    private let results = Mailbox<Handover<(tail: AuditTail, lines: AuditTail.Lines)>>(capacity: 1)
 
     init(directory: String) { tail = AuditTail(directory: directory) }
 
     /// The lines since the last call. The lines of a slow read come with a later call.
     func read() -> AuditTail.Lines {
-        if let idle = tail.take().map(UnsafeTransfer.init) {
+        if let idle = tail.take().map(Handover.init) {
             OwnedThread(name: "console-audit") { [results] in
                 var tail = idle.value
                 let lines = tail.read()
-                results.post(UnsafeTransfer((tail, lines)))
+                results.post(Handover((tail, lines)))
             }.detach()
         }
-        var finished: [UnsafeTransfer<(tail: AuditTail, lines: AuditTail.Lines)>] = []
+        var finished: [Handover<(tail: AuditTail, lines: AuditTail.Lines)>] = []
         results.take(into: &finished, deadline: monotonicNanoseconds() &+ Self.waitNanoseconds)
         tail = finished.first?.value.tail
         return finished.first?.value.lines ?? AuditTail.Lines()

@@ -48,7 +48,10 @@ final class ConsoleActivity {
         guard isWatched else { return }
         isWatched = false
         policy?.decisions.watch(false)
-        (tail, decisions, records, changes) = (nil, [], [], nil)
+        tail = nil
+        decisions = []
+        records = []
+        changes = nil
     }
 
     func update(_ watchers: [SlowWatcher]) {
@@ -87,7 +90,7 @@ final class ConsoleActivity {
         message.records = written.lines
         message.moreRecords = written.isCut
         sentState = state
-        changes = encodeMessage(message)
+        changes = message.encoded
     }
 
     /// For a new viewer: the current state and recent activity.
@@ -95,7 +98,7 @@ final class ConsoleActivity {
         var message = state
         message.decisions = decisions
         message.records = records
-        return encodeMessage(message)
+        return message.encoded
     }
 }
 

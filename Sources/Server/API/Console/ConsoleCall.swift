@@ -39,7 +39,7 @@ final class ConsoleCall: CallHandler {
 
     private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {
         if isClosed { return }
-        let back = LoopContinuation { [weak self] (message: [UInt8]) in self?.send(message, call) }
+        let back = LoopContinuation(on: call.loop) { [weak self] (message: [UInt8]) in self?.send(message, call) }
         let loop = path.context.loop
         viewer = feed.join(method == .consoleActivity ? .activity : .statistics) { message in
             loop.eventLoop.execute { loop.batch { back.body(message) } }

@@ -8,9 +8,9 @@ import NIOCore
 import Synchronization
 
 /// Sends the state of this member to all open consoles. Its thread exists only while there are any.
-final class ConsoleFeed: @unchecked Sendable {
-    // Unchecked: `loops` is set once, before the server listens.
-    var loops: [ServerLoop] = []
+final class ConsoleFeed: Sendable {
+    /// Set before the server listens.
+    let loops = Mutex<[ServerLoop]>([])
 
     enum Topic { case statistics, activity }
     typealias ViewerID = UInt64
@@ -32,7 +32,7 @@ final class ConsoleFeed: @unchecked Sendable {
         var isStopped = false
     }
 
-    private static let maximumViewers = 200
+    private static let maxViewers = 200
     private static let intervalNanoseconds: UInt64 = 2_000_000_000
 
     private let node: Node
@@ -54,7 +54,7 @@ final class ConsoleFeed: @unchecked Sendable {
     /// - Returns: nil if there are too many viewers.
     func join(_ topic: Topic, _ deliver: @escaping @Sendable ([UInt8]) -> Void) -> ViewerID? {
         let id = state.withLock { state -> ViewerID? in
-            if state.isStopped || state.viewers.count >= Self.maximumViewers { return nil }
+            if state.isStopped || state.viewers.count >= Self.maxViewers { return nil }
             state.newestID += 1
             state.viewers.append(Viewer(id: state.newestID, topic: topic, deliver: deliver))
             if state.thread == nil { state.thread = OwnedThread(name: "console") { [self] in run() } }
@@ -146,7 +146,7 @@ final class ConsoleFeed: @unchecked Sendable {
     }
 
     private func sampleLoops() -> [LoopSample] {
-        loops.compactMap { loop in
+        loops.withLock { $0 }.compactMap { loop in
             try? loop.eventLoop.submit { () -> LoopSample in
                 var sample = LoopSample(statistics: LoopStatistics(rpc: loop.statistics))
                 if let served = loop.userState as? APILoop {

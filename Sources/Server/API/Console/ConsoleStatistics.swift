@@ -40,7 +40,7 @@ struct ConsoleStatistics {
             }
             before = (now, durations)
         }
-        latest = encodeMessage(statistics)
+        latest = statistics.encoded
     }
 
     private func addState(_ statistics: inout Moonraftpb_ConsoleFiguresResponse) {
@@ -83,7 +83,8 @@ struct ConsoleStatistics {
         var bounds: [Double] = []
         var seconds = 0.0
         for isOK in [true, false] {
-            let (old, new) = (before.doubling(method.id, isOK: isOK), now.doubling(method.id, isOK: isOK))
+            let old = before.doubling(method.id, isOK: isOK)
+            let new = now.doubling(method.id, isOK: isOK)
             let more = zip(new.counts, old.counts).map { $0 &- $1 }
             let sum = more.reduce(0, &+)
             calls.count += sum

@@ -11,16 +11,20 @@ enum ConsoleViewer {
         request.admit(.consoleViewer, message) { request, _ in
             func ranges(_ access: Access) -> [Moonraftpb_ConsoleRange] {
                 (request.user?.permissions.ranges(access) ?? [([0], [0])]).map { range in
-                    .with { ($0.key, $0.rangeEnd) = (Data(range.key), Data(range.rangeEnd)) }
+                    .with {
+                        $0.key = Data(range.key)
+                        $0.rangeEnd = Data(range.rangeEnd)
+                    }
                 }
             }
             var response = Moonraftpb_ConsoleViewerResponse()
             response.administrator = request.isFromAdministrator
-            (response.readable, response.writable) = (ranges(.read), ranges(.write))
+            response.readable = ranges(.read)
+            response.writable = ranges(.write)
             let readable = response.readable.map { (key: Array($0.key), end: Array($0.rangeEnd)) }
             response.secretPrefixes = (request.path.gate?.secrets.prefixes ?? [])
                 .filter { prefix in readable.contains { KeyMatch.touches($0.key, $0.end, prefix) } }.map { Data($0) }
-            request.respond(encodeMessage(response))
+            request.respond(response.encoded)
         }
     }
 }

@@ -54,7 +54,8 @@ final class Gateway {
         _ metadata: [(name: [UInt8], value: [UInt8])], _ loop: ServerLoop
     ) -> GatewayCall {
         // Without the request, whose body is no longer needed then.
-        let (timeout, share) = (request.timeoutNanoseconds, request.share)
+        let timeout = request.timeoutNanoseconds
+        let share = request.share
         // A browser presents its certificate for any web page that triggers a request, so the certificate does not
         // identify the caller. The console's own calls are the exception; they need it only while there are no users.
         // A dry run must have the same caller as the write that follows it.

@@ -171,7 +171,9 @@ final class GatewayCall: CallTransport {
         let error = status.code == .ok ? nil : route.isStream ? status.streamJSON : status.json
         switch transport {
         case .http(let responder):
-            (responder.onClose, responder.onDrain, responder.onWritable) = (nil, nil, nil)
+            responder.onClose = nil
+            responder.onDrain = nil
+            responder.onWritable = nil
             if hasSent {
                 if let error { send(line: error) }
                 return responder.end()

@@ -42,7 +42,8 @@ struct JSONRequestReader {
             throw RPCStatus(.invalidArgument, "invalid character: a request must be a JSON object")
         }
         var json: [UInt8] = []
-        var (depth, objects) = (0, 0)
+        var depth = 0
+        var objects = 0
         var lastString = 0..<0
         var isBase64 = false
         while let byte = rest.popFirst() {
@@ -51,7 +52,10 @@ struct JSONRequestReader {
             case "\"": lastString = try copyString(to: &json, isBase64: isBase64)
             case ":": isBase64 = holdsBase64(json[lastString])
             case ",": isBase64 = false
-            case "{": (depth, objects, isBase64) = (depth + 1, objects + 1, false)
+            case "{":
+                depth = depth + 1
+                objects = objects + 1
+                isBase64 = false
             case "[": depth += 1
             case "}", "]": depth -= 1
             default: break

@@ -11,7 +11,8 @@ struct ClusterReport {
         _ query: Moonraftpb_MemberQuery, _ context: LoopContext, _ reporter: MemberReporter,
         _ body: @escaping (ClusterReport) -> Void
     ) {
-        let (encoded, loop) = (encodeMessage(query), context.loop)
+        let encoded = query.encoded
+        let loop = context.loop
         let others = context.options.queryPeers(encoded) ?? loop.eventLoop.makeSucceededFuture([])
         reporter.respond(to: encoded, on: loop.eventLoop).and(others).assumeIsolated().whenSuccess { own, others in
             var all = ClusterReport()
@@ -34,7 +35,10 @@ struct ClusterReport {
 
     var problems: [Moonraftpb_MemberProblem] {
         members.filter { !$0.report.problem.isEmpty }.map { name, report in
-            .with { ($0.member, $0.message) = (name, report.problem) }
+            .with {
+                $0.member = name
+                $0.message = report.problem
+            }
         }
     }
 

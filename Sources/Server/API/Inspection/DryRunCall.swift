@@ -12,7 +12,7 @@ import MoonraftWire
 /// One dry run, from its admission to its response. Confined to the request's event loop.
 final class DryRunCall {
     /// Each write that is shown needs the plugins' permission to read its keys.
-    private static let maximumWrites = 128
+    private static let maxWrites = 128
     private static let checks: [AdmissionCheck] =
         [.plugins, .permissions] + AdmissionCheck.dryRunHooks + [.permissions]
 
@@ -80,14 +80,16 @@ final class DryRunCall {
     }
 
     private func ask(about entry: [UInt8]) {
-        guard context.heldBytes + entry.count <= LoopContext.maximumHeldBytes else {
+        guard context.heldBytes + entry.count <= LoopContext.maxHeldBytes else {
             return request.reject(.tooManyRequests)
         }
         let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
             context.heldBytes -= entry.count
             switch response {
             case .dryRun(let result?): checked(result)
-            case .dryRun(nil): request.reject(RPCStatus(.unavailable, "moonraft: this member installs a snapshot"))
+            case .dryRun(nil):
+                request.reject(
+                    RPCStatus(.unavailable, "moonraft: this member installs a snapshot", reason: .memberNotServing))
             case .rejected(let error): request.reject(RPCStatus(error))
             default: request.reject(.unexpected(response))
             }
@@ -111,7 +113,7 @@ final class DryRunCall {
         let writes = (evaluation?.request.ops ?? sent).enumerated().filter { _, op in
             (op.kind == .put || op.kind == .deleteRange) && (op.path.isEmpty || result.paths.contains(op.path))
         }
-        response.writes = writes.prefix(Self.maximumWrites).map { describe($1, at: $0) }
+        response.writes = writes.prefix(Self.maxWrites).map { describe($1, at: $0) }
         response.moreWrites = Int64(writes.count - response.writes.count)
         finish(.ok, outcome?.decisions ?? [])
     }
@@ -125,7 +127,9 @@ final class DryRunCall {
         write.ttl = op.ttl
         write.hidden = !request.mayReadValues(op.key, op.rangeEnd)
         if write.hidden && (write.changed || op.author != nil) { return write }
-        (write.key, write.rangeEnd, write.value) = (Data(op.key), Data(op.rangeEnd), Data(op.value))
+        write.key = Data(op.key)
+        write.rangeEnd = Data(op.rangeEnd)
+        write.value = Data(op.value)
         guard write.isDelete, !write.hidden else { return write }
         write.deleted = op.key.withUnsafeBytes { key in
             op.rangeEnd.withUnsafeBytes { Int64(context.node.store.total(key: key, rangeEnd: $0).keys) }
@@ -139,18 +143,21 @@ final class DryRunCall {
     private func finish(_ status: RPCStatus, _ later: [DecisionRecord] = []) {
         guard request.call.isOpen else { return request.reject(.abandoned) }
         response.header = context.generatedHeader()
-        (response.code, response.message) = (Int32(status.code.rawValue), status.message)
+        response.code = Int32(status.code.rawValue)
+        response.message = status.message
         if let records = evaluation?.dryRun?.records, request.isFromAdministrator {
             response.decisions = (records + later).map { record in
                 .with {
-                    ($0.plugin, $0.hook) = (record.pluginID, record.hook.name)
-                    ($0.verdict, $0.text) = (record.verdict.name, record.detail?.text ?? "")
+                    $0.plugin = record.pluginID
+                    $0.hook = record.hook.name
+                    $0.verdict = record.verdict.name
+                    $0.text = record.detail?.text ?? ""
                 }
             }
         }
         request.trail?.record.decisions += later
         request.trail.take()?.completed(status)
-        request.respond(encodeMessage(response))
+        request.respond(response.encoded)
     }
 }
 

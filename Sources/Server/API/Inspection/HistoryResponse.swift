@@ -11,9 +11,12 @@ import MoonraftWire
 extension Moonraftpb_KeyVersion {
     init(_ version: KeyVersion, _ times: WriteTimes?) {
         self.init()
-        (revision, deleted, valueSize) = (version.revision.main, version.isTombstone, Int64(version.valueLength))
+        revision = version.revision.main
+        deleted = version.isTombstone
+        valueSize = Int64(version.valueLength)
         guard let (after, before) = times?.written(revision) else { return }
-        (earliest, latest) = (Self.milliseconds(after ?? 0), Self.milliseconds(before))
+        earliest = Self.milliseconds(after ?? 0)
+        latest = Self.milliseconds(before)
     }
 
     fileprivate static func milliseconds(_ seconds: Double) -> Int64 { Int64(exactly: (seconds * 1000).rounded()) ?? 0 }
@@ -49,7 +52,8 @@ extension Moonraftpb_HistoryResponse {
             let write = record["ops"]?.items?.last { $0["key"]?.string?.utf8.elementsEqual(key) == true }
             versions[i].plugin = write?["author"]?.string ?? ""
             guard let time = Timestamp.parse(row.time).map(Moonraftpb_KeyVersion.milliseconds) else { continue }
-            (versions[i].earliest, versions[i].latest) = (time, time)
+            versions[i].earliest = time
+            versions[i].latest = time
         }
     }
 }

@@ -12,11 +12,11 @@ import SwiftProtobuf
 /// The Inspection service of one event loop, except for ``DryRunCall``.
 final class InspectionService {
     /// Usage requests of this loop that wait for the range thread or run on it.
-    static let maximumMeasurements = 4
-    static let maximumUsageNodes = 100_000.0
-    static let maximumVersions = 1000
+    static let maxMeasurements = 4
+    static let maxUsageNodes = 100_000.0
+    static let maxVersions = 1000
     /// A query must fit into a frame of a new peer connection.
-    private static let maximumQueryBytes = 64 << 10
+    private static let maxQueryBytes = 64 << 10
 
     private let context: LoopContext
     private let rangeThread: RangeThread
@@ -35,9 +35,12 @@ final class InspectionService {
         _ body: @escaping (Request, Etcdserverpb_RangeRequest) throws -> Void
     ) throws {
         let range = Etcdserverpb_RangeRequest.with {
-            ($0.key, $0.rangeEnd, $0.keysOnly, $0.serializable) = (Data(key), Data(rangeEnd), true, isSerializable)
+            $0.key = Data(key)
+            $0.rangeEnd = Data(rangeEnd)
+            $0.keysOnly = true
+            $0.serializable = isSerializable
         }
-        try encodeMessage(range).withUnsafeBytes { message in
+        try range.encoded.withUnsafeBytes { message in
             if let error = context.validationError(.range, message) { throw error }
             request.admit(.range, message, checks: [.plugins] + .decoded) { request, message in
                 let range: Etcdserverpb_RangeRequest = try decodeMessage(message)
@@ -49,8 +52,8 @@ final class InspectionService {
     /// Responds unless the user has lost the permission to read the range meanwhile.
     private func respond(_ request: Request, _ response: some Message, about range: Etcdserverpb_RangeRequest) {
         do {
-            try encodeMessage(range).withUnsafeBytes { try request.checkRead(.range, $0) }
-            request.respond(encodeMessage(response))
+            try range.encoded.withUnsafeBytes { try request.checkRead(.range, $0) }
+            request.respond(response.encoded)
         } catch {
             request.reject(RPCStatus(error))
         }
@@ -60,7 +63,7 @@ final class InspectionService {
 
     func history(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let wanted: Moonraftpb_HistoryRequest = try decodeMessage(message)
-        let limit = wanted.limit == 0 ? 20 : min(Int(wanted.limit), Self.maximumVersions)
+        let limit = wanted.limit == 0 ? 20 : min(Int(wanted.limit), Self.maxVersions)
         try admitRange(request, key: Array(wanted.key), rangeEnd: [], isSerializable: false) { [self] request, range in
             let store = context.node.store
             var response = Moonraftpb_HistoryResponse()
@@ -85,12 +88,13 @@ final class InspectionService {
 
     func usage(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let wanted: Moonraftpb_UsageRequest = try decodeMessage(message)
-        let (depth, limit) = (wanted.depth == 0 ? 3 : Int(wanted.depth), wanted.limit == 0 ? 10 : Int(wanted.limit))
+        let depth = wanted.depth == 0 ? 3 : Int(wanted.depth)
+        let limit = wanted.limit == 0 ? 10 : Int(wanted.limit)
         let nodes = (0..<min(depth, 64)).reduce(1.0) { product, _ in product * Double(max(limit, 2)) }
-        guard nodes <= Self.maximumUsageNodes else {
+        guard nodes <= Self.maxUsageNodes else {
             throw RPCStatus(
                 .invalidArgument,
-                "moonraft: the tree could have more than \(Int(Self.maximumUsageNodes)) nodes; lower its depth or limit"
+                "moonraft: the tree could have more than \(Int(Self.maxUsageNodes)) nodes; lower its depth or limit"
             )
         }
         guard wanted.separator.count <= 1 else {
@@ -100,7 +104,7 @@ final class InspectionService {
         let (key, end) = prefix.isEmpty ? ([0], [0]) : (prefix, KeyRange.prefixEnd(prefix))
         // An operator needs this most when the cluster is in trouble, so it does not wait for a leader.
         try admitRange(request, key: key, rangeEnd: end, isSerializable: true) { [self] request, range in
-            guard measurements < Self.maximumMeasurements else { throw RPCStatus.tooManyRequests }
+            guard measurements < Self.maxMeasurements else { throw RPCStatus.tooManyRequests }
             measurements += 1
             let secrets = request.path.gate?.secrets
             // The names of objects come from values.
@@ -135,18 +139,20 @@ final class InspectionService {
     // MARK: All members
 
     func audit(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        guard message.count <= Self.maximumQueryBytes else { throw RPCStatus.requestTooLarge }
+        guard message.count <= Self.maxQueryBytes else { throw RPCStatus.requestTooLarge }
         var wanted: Moonraftpb_AuditRequest = try decodeMessage(message)
         // All members must mean the same time by "an hour ago".
         let query = try AuditQuery(wanted)
-        (wanted.since, wanted.until) = (query.since ?? "", query.until ?? "")
+        wanted.since = query.since ?? ""
+        wanted.until = query.until ?? ""
         ClusterReport.collect(.with { $0.audit = wanted }, context, reporter) { [context] report in
             let (rows, more) = report.requests(limit: wanted.requestLimit)
             var response = Moonraftpb_AuditResponse()
             response.header = context.generatedHeader()
             response.records = rows.map { String(decoding: $0.line, as: UTF8.self) }
-            (response.more, response.problems) = (more, report.problems)
-            request.respond(encodeMessage(response))
+            response.more = more
+            response.problems = report.problems
+            request.respond(response.encoded)
         }
     }
 
@@ -159,7 +165,7 @@ final class InspectionService {
                 response.plugins[name] = member.plugins
             }
             response.problems = report.problems
-            request.respond(encodeMessage(response))
+            request.respond(response.encoded)
         }
     }
 }

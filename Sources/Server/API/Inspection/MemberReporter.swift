@@ -12,11 +12,11 @@ import Synchronization
 /// Responds to queries about this member, whether they come from a client or from another member. Any thread.
 final class MemberReporter: Sendable {
     /// Each search has a thread. Those on a disk that hangs keep their places.
-    static let maximumSearches = 8
+    static let maxSearches = 8
     /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
     private static let searchNanoseconds: UInt64 = 2_500_000_000
     private static let timeout = TimeAmount.milliseconds(3500)
-    private static let maximumRecordBytes = 2 << 20
+    private static let maxRecordBytes = 2 << 20
 
     private let policy: PolicyEngine?
     private let searches = Atomic(0)
@@ -32,14 +32,14 @@ final class MemberReporter: Sendable {
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
-        return report.map(encodeMessage)
+        return report.map(\.encoded)
     }
 
     private func search(_ request: Moonraftpb_AuditRequest, on loop: any EventLoop)
         -> EventLoopFuture<Moonraftpb_MemberReport>
     {
         guard let directory = policy?.sinkDirectory else { return loop.makeSucceededFuture(.init()) }
-        guard searches.add(1, ordering: .relaxed).newValue <= Self.maximumSearches else {
+        guard searches.add(1, ordering: .relaxed).newValue <= Self.maxSearches else {
             searches.subtract(1, ordering: .relaxed)
             return loop.makeSucceededFuture(.with { $0.problem = "too many searches are running" })
         }
@@ -65,7 +65,7 @@ final class MemberReporter: Sendable {
             for sink in sinks {
                 // A request has up to two records.
                 let found = try search.newest(
-                    in: sink, maximumLines: 2 * request.requestLimit, maximumBytes: maximumRecordBytes / sinks.count
+                    in: sink, maxLines: 2 * request.requestLimit, maxBytes: maxRecordBytes / sinks.count
                 ) { monotonicNanoseconds() > deadline }
                 report.records += found.lines.map { String(decoding: $0, as: UTF8.self) }
                 if found.isCut { report.more = true }
@@ -79,9 +79,9 @@ final class MemberReporter: Sendable {
 }
 
 extension Moonraftpb_AuditRequest {
-    static let maximumLimit = 1000
+    static let maxLimit = 1000
 
-    var requestLimit: Int { limit == 0 ? 100 : min(Int(limit), Self.maximumLimit) }
+    var requestLimit: Int { limit == 0 ? 100 : min(Int(limit), Self.maxLimit) }
 }
 
 extension AuditQuery {
@@ -103,9 +103,12 @@ extension AuditQuery {
         id = request.id.isEmpty ? nil : Self.id(in: request.id)
         user = request.hasUser ? request.user : nil
         prefix = request.prefix.isEmpty ? nil : Array(request.prefix)
-        (since, until) = (try time(request.since), try time(request.until))
+        since = try time(request.since)
+        until = try time(request.until)
         rpc = request.rpc.isEmpty ? nil : request.rpc
         plugin = request.plugin.isEmpty ? nil : request.plugin
-        (isRejected, isWrite, revisions) = (request.rejected, request.writes, Set(request.revisions))
+        isRejected = request.rejected
+        isWrite = request.writes
+        revisions = Set(request.revisions)
     }
 }

@@ -6,8 +6,8 @@ import MoonraftWire
 
 /// Builds the message of a usage tree, and names the Kubernetes objects among its keys. Runs on the range thread.
 struct ObjectNames {
-    private static let maximumNameBytes = 512
-    private static let maximumValueBytes = 32 << 20
+    private static let maxNameBytes = 512
+    private static let maxValueBytes = 32 << 20
 
     private let store: MVCCStore
     private let reader: any RecordReader
@@ -16,7 +16,7 @@ struct ObjectNames {
     private var budget: Int
 
     init(store: MVCCStore, reader: any RecordReader, secrets: SecretPrefixes?, isEnabled: Bool) {
-        budget = isEnabled ? Self.maximumValueBytes : 0
+        budget = isEnabled ? Self.maxValueBytes : 0
         self.store = store
         self.reader = reader
         self.secrets = secrets
@@ -31,20 +31,23 @@ struct ObjectNames {
 
     private mutating func message(_ node: UsageNode) -> Moonraftpb_UsageNode {
         var message = Moonraftpb_UsageNode()
-        (message.name, message.isKey) = (Data(node.name), node.isKey)
-        (message.keys, message.changes) = (Int64(node.usage.keys), Int64(node.usage.changes))
-        (message.liveBytes, message.historyBytes) = (Int64(node.usage.liveBytes), Int64(node.usage.historyBytes))
+        message.name = Data(node.name)
+        message.isKey = node.isKey
+        message.keys = Int64(node.usage.keys)
+        message.changes = Int64(node.usage.changes)
+        message.liveBytes = Int64(node.usage.liveBytes)
+        message.historyBytes = Int64(node.usage.historyBytes)
         message.children = node.children.map { self.message($0) }
         message.moreChildren = Int64(node.omittedChildren)
         if node.isKey, node.usage.keys > 0, let name = object(node)?.description {
-            message.object = String(decoding: name.utf8.prefix(Self.maximumNameBytes), as: UTF8.self)
+            message.object = String(decoding: name.utf8.prefix(Self.maxNameBytes), as: UTF8.self)
         }
         return message
     }
 
     private mutating func object(_ node: UsageNode) -> KubernetesObject? {
         // A name of the maximum length may be cut, and is then that of another key.
-        guard node.usage.liveBytes <= budget, node.name.count < UsageTree.maximumNameBytes,
+        guard node.usage.liveBytes <= budget, node.name.count < UsageTree.maxNameBytes,
             secrets?.cover(node.name) != true
         else { return nil }
         budget -= node.usage.liveBytes

@@ -38,9 +38,9 @@ extension LoopContext {
     /// Handles a write for which ``hasSpace(cost:)`` is false. Raises the NOSPACE alarm if the database is really full
     /// (etcd api/v3rpc/quota.go). `body` gets nil if the write fits.
     ///
-    /// - Parameter heldCount: the bytes that `body` keeps in memory. They count towards ``maximumHeldBytes``.
+    /// - Parameter heldCount: the bytes that `body` keeps in memory. They count towards ``maxHeldBytes``.
     func waitForSpace(cost: Int64, holding heldCount: Int, _ body: @escaping (RPCStatus?) -> Void) {
-        if heldBytes + heldCount > Self.maximumHeldBytes { return body(.tooManyRequests) }
+        if heldBytes + heldCount > Self.maxHeldBytes { return body(.tooManyRequests) }
         heldBytes += heldCount
         let finish = { [self] (error: RPCStatus?) in
             heldBytes -= heldCount

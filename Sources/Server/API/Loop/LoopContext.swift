@@ -48,7 +48,7 @@ final class LoopContext {
     /// The status that a client gets for an error. Damaged data is lost only on a sole voter. Any other member is about to
     /// repair it, and clients repeat a request elsewhere only after UNAVAILABLE.
     func shown(_ error: RPCStatus) -> RPCStatus {
-        let isDamage = error.code == .dataLoss && error.message.hasPrefix("moonraft: ")
+        let isDamage = error.code == .dataLoss && error.reason == .damagedRecord
         return isDamage && !status.isSoleVoter.load(ordering: .relaxed) ? .repairing : error
     }
 
@@ -134,14 +134,14 @@ final class LoopContext {
     }
 
     /// The maximum number of bytes of waiting messages on one event loop. Further requests are rejected.
-    static let maximumHeldBytes = 256 << 20
+    static let maxHeldBytes = 256 << 20
 
     /// Keeps a copy of a message during a wait, then calls `body` with it and with the error of the wait.
     func hold(
         _ message: UnsafeRawBufferPointer, while wait: (_ resume: @escaping (RPCStatus?) -> Void) -> Void,
         then body: @escaping (RPCStatus?, UnsafeRawBufferPointer) -> Void
     ) {
-        if heldBytes + message.count > Self.maximumHeldBytes { return body(.tooManyRequests, message) }
+        if heldBytes + message.count > Self.maxHeldBytes { return body(.tooManyRequests, message) }
         let kept = message.array
         heldBytes += kept.count
         wait { [self] failure in

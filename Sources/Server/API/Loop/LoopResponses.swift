@@ -1,8 +1,10 @@
 // Returns results from other threads to an event loop.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
+import NIOCore
 
 /// Delivers the replica's responses to one event loop.
 final class LoopResponses: ResponseSink {
@@ -21,24 +23,34 @@ final class LoopResponses: ResponseSink {
 
 /// Waits for a response from the replica. `body` gets it on the event loop.
 final class PendingQuery: ResponseWaiter, @unchecked Sendable {
-    // Unchecked: it travels to the replica and back, but only the event loop uses it.
+    // Unchecked: it travels to the replica and back. The event loop that creates it is the owner.
+    private let owner = ThreadOwner()
     let loopIndex: Int
     /// The client, for changes that are logged with their requester.
     let requester: String?
     private let body: (ReplicaResponse) -> Void
 
     init(loopIndex: Int, requester: String? = nil, _ body: @escaping (ReplicaResponse) -> Void) {
+        owner.assertCurrent()
         self.loopIndex = loopIndex
         self.requester = requester
         self.body = body
     }
 
-    func replicaResponded(_ response: ReplicaResponse) { body(response) }
+    func replicaResponded(_ response: ReplicaResponse) {
+        owner.assertCurrent()
+        body(response)
+    }
 }
 
 /// A continuation for an event loop. Other threads may pass it on but must not call it.
-final class LoopContinuation<Value>: @unchecked Sendable {
-    let body: (Value) -> Void
+struct LoopContinuation<Value>: Sendable {
+    private let bound: NIOLoopBound<(Value) -> Void>
 
-    init(_ body: @escaping (Value) -> Void) { self.body = body }
+    /// Create it on that loop.
+    init(on loop: ServerLoop, _ body: @escaping (Value) -> Void) {
+        bound = NIOLoopBound(body, eventLoop: loop.eventLoop)
+    }
+
+    var body: (Value) -> Void { bound.value }
 }

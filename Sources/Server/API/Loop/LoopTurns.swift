@@ -9,7 +9,7 @@ import NIOCore
 /// In a long round, the replica's own thread takes the first requests earlier. Otherwise all clients would move in one
 /// convoy, and the loop would have nothing to do while the log is synced.
 package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
-    // Unchecked: a sendable closure captures it, but that closure runs on the loop like everything else here.
+    // Unchecked: `loop` is the owner of the variables. Other threads call only `isCurrent` and `wakeForTurn`.
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false
@@ -28,6 +28,7 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
     package func wakeForTurn() { loop.execute { [node] in node.runTurns() } }
 
     package func scheduleTurn() {
+        loop.assertInEventLoop()
         let now = monotonicNanoseconds()
         if isScheduled {
             guard now &- waitingSince >= Self.longRoundNanoseconds else { return }

@@ -47,7 +47,7 @@ enum DecodingCost: Equatable {
     private static func countFields(
         _ message: UnsafeRawBufferPointer, _ shape: Shape, depth: Int, _ left: inout Int
     ) throws(DecodeError) {
-        if depth > maximumTxnNesting { throw .nestingTooDeep }
+        if depth > maxTxnNesting { throw .nestingTooDeep }
         var reader = ProtoReader(message)
         while left >= 0, let tag = try reader.next() {
             left -= 1 + depth

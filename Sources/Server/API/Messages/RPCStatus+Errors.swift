@@ -1,6 +1,7 @@
 // Maps errors to gRPC codes. The messages are part of etcd's protocol, because clients compare them
 // (api/v3rpc/rpctypes/error.go). Those of the state machine are in `ApplyError`.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
@@ -37,7 +38,20 @@ extension RPCStatus {
         case .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay: code = .failedPrecondition
         case .pluginSetNotFound: code = .notFound
         }
-        self.init(code, error.message)
+        self.init(code, error.message, reason: Self.reason(for: error))
+    }
+
+    /// The reason of an error that etcd does not have.
+    private static func reason(for error: ApplyError) -> ErrorReason? {
+        switch error {
+        case .importing: .importing
+        case .notImporting: .notImporting
+        case .importOver: .importOver
+        case .pluginsChanged: .pluginsChanged
+        case .timerStepTaken: .timerStepTaken
+        case .dataLoss: .damagedRecord
+        default: nil
+        }
     }
 
     /// The status of a request that the node could not carry out.
@@ -87,7 +101,8 @@ extension RPCStatus {
         case .futureRevision: self.init(ApplyError.futureRevision)
         case .sealed: self.init(ApplyError.importing)
         case .corruptRecord(let revision):
-            self.init(.dataLoss, "moonraft: record at \(revision.main).\(revision.sub) is damaged")
+            self.init(
+                .dataLoss, "moonraft: record at \(revision.main).\(revision.sub) is damaged", reason: .damagedRecord)
         }
     }
 
@@ -114,8 +129,10 @@ extension RPCStatus {
     }
 
     /// A message on a stream that cannot be decoded, with grpc-go's error message.
-    static func undecodableMessage(_ error: DecodeError) -> RPCStatus {
-        RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error.message)")
+    static func undecodableMessage(_ error: any Error) -> RPCStatus {
+        RPCStatus(
+            .internal,
+            "grpc: failed to unmarshal the received message: \((error as? DecodeError)?.message ?? "\(error)")")
     }
 
     /// A response over the limit, with grpc-go's error message.
@@ -134,7 +151,12 @@ extension RPCStatus {
     static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
     static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)
     static let requestTooLarge = RPCStatus(.requestTooLarge as NodeError)
-    static let repairing = RPCStatus(.unavailable, "moonraft: this member is repairing its database; use another one")
+    static let repairing = notServing("is repairing its database")
+
+    private static func notServing(_ why: String) -> RPCStatus {
+        RPCStatus(.unavailable, "moonraft: this member \(why); use another one", reason: .memberNotServing)
+    }
+
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }
@@ -144,20 +166,17 @@ extension RPCStatus {
     init?(_ serving: Serving) {
         switch serving {
         case .yes: return nil
-        case .forming: self.init(.unavailable, "moonraft: the new cluster waits for a majority of its members")
-        case .awaitingMigration: self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd")
+        case .forming:
+            self.init(.unavailable, "moonraft: the new cluster waits for a majority of its members", reason: .noLeader)
+        case .awaitingMigration:
+            self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd", reason: .awaitingMigration)
         case .importing: self.init(ApplyError.importing)
-        case .awaitingRevision: self.init(.unavailable, "moonraft: the restored cluster waits for its first leader")
+        case .awaitingRevision:
+            self.init(.unavailable, "moonraft: the restored cluster waits for its first leader", reason: .noLeader)
         case .repairing: self = .repairing
-        case .stalled:
-            self.init(
-                .unavailable,
-                "moonraft: this member has stopped applying, probably because its disk hangs; use another one")
-        case .otherHistory:
-            self.init(
-                .unavailable, "moonraft: this member belongs to another history than its cluster; use another one")
-        case .evicted:
-            self.init(.unavailable, "moonraft: this member no longer belongs to its cluster; use another one")
+        case .stalled: self = .notServing("has stopped applying, probably because its disk hangs")
+        case .otherHistory: self = .notServing("belongs to another history than its cluster")
+        case .evicted: self = .notServing("no longer belongs to its cluster")
         }
     }
 }

@@ -8,7 +8,7 @@ struct ResponseHeader {
     let memberID: UInt64
 
     /// The maximum size of a header: tag, length, two ids, revision, term.
-    static let maximumSize = 2 + 4 * 11
+    static let maxSize = 2 + 4 * 11
 
     /// Appends field 1 of a response.
     func append(to writer: inout ByteWriter, revision: Int64, term: UInt64) {
@@ -17,7 +17,7 @@ struct ResponseHeader {
 
     /// Calls `body` with field 1 of a response.
     func withEncoded(revision: Int64, term: UInt64, _ body: (UnsafeRawBufferPointer) -> Void) {
-        withUnsafeTemporaryAllocation(byteCount: Self.maximumSize, alignment: 1) { buffer in
+        withUnsafeTemporaryAllocation(byteCount: Self.maxSize, alignment: 1) { buffer in
             guard let start = buffer.baseAddress else { return }
             var fields = RawCursor(start + 2)
             fields.int64(1, Int64(bitPattern: clusterID))
@@ -25,7 +25,8 @@ struct ResponseHeader {
             fields.int64(3, revision)
             fields.int64(4, Int64(bitPattern: term))
             let count = fields.pointer - start
-            (buffer[0], buffer[1]) = (1 << 3 | 2, UInt8(count - 2))
+            buffer[0] = 1 << 3 | 2
+            buffer[1] = UInt8(count - 2)
             body(UnsafeRawBufferPointer(start: start, count: count))
         }
     }

@@ -4,7 +4,8 @@ import MoonraftPluginRuntime
 extension ScriptCall {
     /// Decodes moonraftpb.CallRequest {1 name, 2 arguments}.
     init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
-        var (name, arguments) = (UnsafeRawBufferPointer(start: nil, count: 0), [UInt8]())
+        var name = UnsafeRawBufferPointer(start: nil, count: 0)
+        var arguments = [UInt8]()
         var reader = ProtoReader(message)
         while let tag = try reader.next() {
             switch tag.field {

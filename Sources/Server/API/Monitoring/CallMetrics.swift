@@ -116,6 +116,7 @@ extension Command.Kind {
         case .leaseRevoke: "LeaseRevoke"
         case .leaseCheckpoint: "LeaseCheckpoint"
         case .beginHistory: "BeginHistory"
+        case .raiseFeatureLevel: "RaiseFeatureLevel"
         case .alarm: "Alarm"
         case .memberUpdate: "ClusterMemberAttrSet"
         case .clusterVersion: "ClusterVersionSet"

@@ -5,6 +5,7 @@ import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
 import NIOCore
+import Synchronization
 
 /// Adds the counters of an event loop's services to those of the RPC server. Called on that loop.
 protocol LoopReporter: AnyObject {
@@ -12,9 +13,9 @@ protocol LoopReporter: AnyObject {
 }
 
 /// Collects the statistics of all event loops for `/metrics`.
-final class MetricsCollector: @unchecked Sendable {
-    // Unchecked: `loops` is set once, before the server listens.
-    var loops: [ServerLoop] = []
+final class MetricsCollector: Sendable {
+    /// Set before the server listens.
+    let loops = Mutex<[ServerLoop]>([])
     private let node: Node
     private let options: APIOptions
     private let policy: PolicyEngine?
@@ -34,7 +35,7 @@ final class MetricsCollector: @unchecked Sendable {
     }
 
     func collect(on eventLoop: any EventLoop) -> EventLoopFuture<[UInt8]> {
-        let parts = loops.map { loop in
+        let parts = loops.withLock { $0 }.map { loop in
             loop.eventLoop.submit { () -> LoopStatistics in
                 var statistics = LoopStatistics(rpc: loop.statistics)
                 (loop.userState as? any LoopReporter)?.report(into: &statistics)

@@ -29,7 +29,8 @@ enum MetricsEndpoint {
         var rpc = loops.first?.rpc
         for other in loops.dropFirst() { rpc?.add(other.rpc) }
         if let rpc { grpc(rpc, &out) }
-        server(node, options, &out)
+        server(node, &out)
+        proposals(node, options, &out)
         disk(node, &out)
         store(node, options, loops, &out)
         leases(node.status, &out)
@@ -94,7 +95,7 @@ enum MetricsEndpoint {
         }
     }
 
-    private static func server(_ node: Node, _ options: APIOptions, _ out: inout Exposition) {
+    private static func server(_ node: Node, _ out: inout Exposition) {
         let status = node.status
         let leader = status.leader.load(ordering: .relaxed)
         out.single(
@@ -108,6 +109,10 @@ enum MetricsEndpoint {
             "etcd_server_is_learner", .gauge,
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
             status.isLearner.load(ordering: .relaxed) ? 1 : 0)
+        out.single(
+            "moonraft_feature_level_pending", .gauge,
+            "Whether the cluster is below the feature level of this release, so that members can still go back.",
+            status.featureLevel < .newest ? 1 : 0)
         out.single(
             "moonraft_database_checksums", .gauge, "Whether the records in the database have checksums.",
             status.hasChecksums.load(ordering: .relaxed) ? 1 : 0)
@@ -139,6 +144,10 @@ enum MetricsEndpoint {
         for state in Serving.allCases {
             out.sample("moonraft_serving", labels: [("state", state.name)], state == status.serving ? 1 : 0)
         }
+    }
+
+    private static func proposals(_ node: Node, _ options: APIOptions, _ out: inout Exposition) {
+        let status = node.status
         out.single(
             "etcd_server_leader_changes_seen_total", .counter,
             "The number of leader changes seen.",

@@ -15,13 +15,13 @@ final class MetricsPage {
         private static let timeDivisor: Int64 = 8
         /// Unused time carries over for this long, so a few scrapes in a row do not wait.
         private static let savedTime = TimeAmount.seconds(4)
-        private static let longestWait = TimeAmount.seconds(1)
+        private static let maxWait = TimeAmount.seconds(1)
 
         private(set) var nextBuild = NIODeadline.uptimeNanoseconds(0)
 
         mutating func built(from start: NIODeadline, to end: NIODeadline) {
             let cost = TimeAmount.nanoseconds((end - start).nanoseconds * Self.timeDivisor)
-            nextBuild = min(max(nextBuild, start - Self.savedTime) + cost, end + Self.longestWait)
+            nextBuild = min(max(nextBuild, start - Self.savedTime) + cost, end + Self.maxWait)
         }
     }
 

@@ -8,9 +8,9 @@ final class Attempts {
     /// How long a request without a deadline is evaluated again.
     static let defaultTimeout = TimeAmount.seconds(30)
     /// How much earlier than its client's deadline a request gives up at most, so the client still gets the reason.
-    private static let longestMargin = TimeAmount.milliseconds(250)
+    private static let maxMargin = TimeAmount.milliseconds(250)
     private static let shortestClaim = TimeAmount.milliseconds(20)
-    private static let maximumDoublings: UInt64 = 6
+    private static let maxDoublings: UInt64 = 6
 
     let deadline: NIODeadline
     /// How many of its entries have had a conflict.
@@ -26,7 +26,7 @@ final class Attempts {
 
     init(_ call: ServerCall) {
         deadline =
-            call.deadline.map { $0 - min(Self.longestMargin, .nanoseconds(($0 - call.arrivedAt).nanoseconds / 10)) }
+            call.deadline.map { $0 - min(Self.maxMargin, .nanoseconds(($0 - call.arrivedAt).nanoseconds / 10)) }
             ?? .now() + Self.defaultTimeout
     }
 
@@ -34,7 +34,7 @@ final class Attempts {
     ///
     /// - Parameter roundTrip: how long an entry of this member takes, which depends on its distance from the leader.
     func claimMilliseconds(roundTrip: TimeAmount) -> UInt64 {
-        UInt64(max(Self.shortestClaim, roundTrip * 2).nanoseconds / 1_000_000) << min(losses, Self.maximumDoublings)
+        UInt64(max(Self.shortestClaim, roundTrip * 2).nanoseconds / 1_000_000) << min(losses, Self.maxDoublings)
     }
 
     /// Records that its entry at this index has had a conflict.
@@ -48,7 +48,7 @@ final class Attempts {
 
     var timeout: RPCStatus {
         RPCStatus(
-            .aborted, "plugin \(reader): the keys that it reads kept changing until the deadline; nothing is written")
+            .aborted, plugin: reader, "the keys that it reads kept changing until the deadline; nothing is written")
     }
 }
 

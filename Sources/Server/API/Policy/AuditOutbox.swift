@@ -53,7 +53,7 @@ final class AuditOutbox {
 
     /// Queues a record for which no request waits.
     func add(_ record: AuditRecord) {
-        encoder.take(record)
+        encoder.writeRecord(record)
         if encoder.othersUse(record) {
             batch.append(record)
             batchBytes += record.byteCount
@@ -64,16 +64,16 @@ final class AuditOutbox {
     /// Counts a record in the next summary and in metrics instead of writing it.
     func sum(_ record: AuditRecord) {
         node.sum(record)
-        encoder.take(record, isWritten: false)
+        encoder.writeRecord(record, isWritten: false)
         flushSoon()
     }
 
     /// Whether a required plugin may write this record, so its request must wait.
     func isRequired(_ record: AuditRecord) -> Bool { encoder.isRequired(record) }
 
-    /// Calls `body` with nil once the record is written, or with an error message.
-    func whenWritten(_ record: AuditRecord, _ body: @escaping (String?) -> Void) {
-        encoder.take(record)
+    /// Calls `body` with nil once the record is written, or with the status for the client.
+    func whenWritten(_ record: AuditRecord, _ body: @escaping (RPCStatus?) -> Void) {
+        encoder.writeRecord(record)
         // Earlier records go first.
         flush()
         waiters.wait(for: record, body)
@@ -96,6 +96,7 @@ final class AuditOutbox {
         if let lines = encoder.finish() { thread.audit(lines) }
         if batch.isEmpty { return }
         thread.audit(batch, bytes: batchBytes)
-        (batch, batchBytes) = ([], 0)
+        batch = []
+        batchBytes = 0
     }
 }

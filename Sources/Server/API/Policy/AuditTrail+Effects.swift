@@ -72,7 +72,8 @@ struct TxnEffects {
         for (index, response) in responses.enumerated() {
             var reader = ProtoReader(response)
             guard let tag = try reader.next(), tag.field >= 3 else { continue }
-            let (path, inner) = ("\(start)\(branch.rawValue).\(index)", try reader.slice(tag))
+            let path = "\(start)\(branch.rawValue).\(index)"
+            let inner = try reader.slice(tag)
             if tag.field == 3 { deleted[path] = try Self.deleted(inner) } else { try read(inner, at: path + ".") }
         }
     }

@@ -1,5 +1,6 @@
 // Follows a request from the plugins' decision to its result: its requirements, its additions and its audit record.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -72,7 +73,7 @@ final class AuditTrail {
         let outcome = requirements.failed(unmet, record.request, record.identity)
         record.decisions += outcome.decisions
         outbox.recent.note(outcome.decisions, record.request, record.identity)
-        if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { ("moonraft-plugin-warning", $0) }) }
+        if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { (Trailer.warning, $0) }) }
         guard let denial = outcome.denial else { return nil }
         record.isAllowed = false
         return denial
@@ -81,13 +82,7 @@ final class AuditTrail {
     /// Records that the write has no result, and returns the client's error.
     func failed(with error: NodeError) -> RPCStatus {
         record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
-        if error == .notCapable, let plugin = additions?.plugin {
-            let text =
-                "a member has not said yet that it can apply the writes of plugins; start and upgrade all members"
-            return RPCStatus(.failedPrecondition, "plugin \(plugin): \(text)")
-        }
-        guard error == .notCapable, let requirements else { return RPCStatus(error) }
-        return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
+        return RPCStatus(error)
     }
 
     /// The rejection as the client gets it, with the id under which `moonraft audit query` finds the request.
@@ -97,8 +92,8 @@ final class AuditTrail {
     func shown(_ status: RPCStatus, on call: ServerCall? = nil) -> RPCStatus {
         if !isRecorded { return status }
         let id = outbox.memberPrefix + record.id
-        call?.addTrailers([("moonraft-request-id", id)])
-        return status.isFromPlugin ? RPCStatus(status.code, "\(status.message) [id \(id)]") : status
+        call?.addTrailers([(Trailer.requestID, id)])
+        return status.plugin == nil ? status : status.appending(" [id \(id)]")
     }
 
     /// Records the result of the request after its response was sent. Must be called once.
@@ -125,12 +120,10 @@ final class AuditTrail {
 }
 
 extension RPCStatus {
-    /// Whether a plugin rejected the request, with its own message.
-    fileprivate var isFromPlugin: Bool { message.hasPrefix("plugin ") }
 
     /// Whether a plugin, a missing permission or a wrong credential is the reason.
     fileprivate var isDenial: Bool {
-        isFromPlugin || code == .permissionDenied || code == .unauthenticated || self == .authenticationFailed
+        plugin != nil || code == .permissionDenied || code == .unauthenticated || self == .authenticationFailed
     }
 }
 

@@ -11,18 +11,18 @@ final class AuditWaiters {
     private final class Waiter {
         let deadline: NIODeadline
         /// Nil once the request has its result.
-        var resume: ((String?) -> Void)?
+        var resume: ((RPCStatus?) -> Void)?
 
-        init(deadline: NIODeadline, _ resume: @escaping (String?) -> Void) {
+        init(deadline: NIODeadline, _ resume: @escaping (RPCStatus?) -> Void) {
             self.deadline = deadline
             self.resume = resume
         }
 
-        func finish(_ failure: String?) { resume.take()?(failure) }
+        func finish(_ failure: RPCStatus?) { resume.take()?(failure) }
     }
 
-    private static let timedOut = "plugin audit: the audit record cannot be written in time"
-    private static let queueIsFull = "plugin audit: too many records wait to be written"
+    private static let timedOut = RPCStatus.auditFailure(of: "audit", "the audit record cannot be written in time")
+    private static let queueIsFull = RPCStatus.auditFailure(of: "audit", "too many records wait to be written")
 
     private let thread: PluginThread
     private let loop: ServerLoop
@@ -36,15 +36,15 @@ final class AuditWaiters {
     }
 
     /// Calls `body` with nil once the record is written, or with an error message.
-    func wait(for record: AuditRecord, _ body: @escaping (String?) -> Void) {
+    func wait(for record: AuditRecord, _ body: @escaping (RPCStatus?) -> Void) {
         let timeout = TimeAmount.nanoseconds(Int64(thread.watchdog.timeoutNanoseconds))
         let waiter = Waiter(deadline: .now() + timeout) { [thread] failure in
-            if let failure { thread.noteRejection(record, failure) }
+            if let failure { thread.noteRejection(record, failure.message) }
             body(failure)
         }
         // Clients that retry would only fill the queue, and push out the results of earlier requests.
         if thread.watchdog.stall != nil { return waiter.finish(Self.timedOut) }
-        let written = LoopContinuation { [self] (failure: String?) in
+        let written = LoopContinuation(on: loop) { [self] (failure: RPCStatus?) in
             waiter.finish(failure)
             removeFinished()
         }
@@ -63,7 +63,7 @@ final class AuditWaiters {
     private func startTimer() {
         guard !hasTimer, let first = waiters.first else { return }
         hasTimer = true
-        let fired = LoopContinuation { [weak self] (_: Void) in self?.expire() }
+        let fired = LoopContinuation(on: loop) { [weak self] (_: Void) in self?.expire() }
         loop.eventLoop.scheduleTask(deadline: first.deadline) { [loop] in loop.batch { fired.body(()) } }
     }
 

@@ -30,7 +30,7 @@ final class ConflictQueue {
     /// Names this loop in entries.
     let proposer = UInt64.random(in: 1 ... .max)
     private let context: LoopContext
-    /// Oldest first. Each holds its message, so `LoopContext.maximumHeldBytes` limits them.
+    /// Oldest first. Each holds its message, so `LoopContext.maxHeldBytes` limits them.
     private var waiters: [Waiter] = []
     /// The ranges for which waiters wait. Younger writes to them wait too, or the ranges might never settle.
     private var barriers: Set<KeyInterval> = []
@@ -39,7 +39,7 @@ final class ConflictQueue {
     /// When the last check found the end of the claims that block a request.
     private var claimsEnd: NIODeadline?
     private lazy var wakeUp: @Sendable () -> Void = {
-        let check = LoopContinuation { [weak self] (_: Void) in self?.checkSoon() }
+        let check = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.checkSoon() }
         return { [eventLoop = context.loop.eventLoop] in eventLoop.execute { check.body(()) } }
     }()
 
@@ -100,8 +100,11 @@ final class ConflictQueue {
     /// Resumes the waiters that are no longer blocked, oldest first. Their writes may block the others again.
     func check() {
         alarm?.task.cancel()
-        let (due, now) = (waiters, NIODeadline.now())
-        (waiters, barriers, alarm) = ([], [], nil)
+        let due = waiters
+        let now = NIODeadline.now()
+        waiters = []
+        barriers = []
+        alarm = nil
         for waiter in due {
             if now >= waiter.deadline || context.isStopping {
                 waiter.resume(false)

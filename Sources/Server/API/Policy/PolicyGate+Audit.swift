@@ -22,7 +22,9 @@ extension PolicyGate {
     /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
     ///   nil if no plugin wants it. A request with requirements or additions always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
-        let (request, identity, rejection) = (decided.request, decided.identity, decided.rejection)
+        let request = decided.request
+        let identity = decided.identity
+        let rejection = decided.rejection
         if request.rpc != .dryRun { engine.decisions.note(decided.records, request, identity) }
         let needs = plugins.set.auditNeeds(request, identity)
         let isRecorded = needs != (.none, .none)

@@ -127,7 +127,7 @@ extension PolicyGate {
         let revision = context.node.store.currentRevision
         let loop = context.loop
         let generation = engine.holder.generation
-        let back = LoopContinuation { (outcome: AuthnOutcome) in
+        let back = LoopContinuation(on: context.loop) { (outcome: AuthnOutcome) in
             // Ignore the decision of a plugin set that has been replaced in the meantime.
             guard case .identity(let identity) = outcome,
                 engine.holder.generation == generation
@@ -138,7 +138,7 @@ extension PolicyGate {
             }
             done(.success(engine.tokens.issue(identity, revision: revision)))
         }
-        let dropped = LoopContinuation { (_: Void) in done(.failure(.tooManyRequests)) }
+        let dropped = LoopContinuation(on: context.loop) { (_: Void) in done(.failure(.tooManyRequests)) }
         let ask = { [request] (problem: RPCStatus?) in
             if let problem { return done(.failure(problem)) }
             engine.worker.authenticate(request, for: call) { outcome in

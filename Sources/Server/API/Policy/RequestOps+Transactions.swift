@@ -7,7 +7,7 @@ extension RequestOps {
     static func flatten(
         _ message: UnsafeRawBufferPointer, path: String, depth: Int = 0, into ops: inout [PluginOp]
     ) throws(DecodeError) {
-        if depth > maximumTxnNesting { throw .nestingTooDeep }
+        if depth > maxTxnNesting { throw .nestingTooDeep }
         var counts = (compare: 0, success: 0, failure: 0)
         var reader = ProtoReader(message)
         while let tag = try reader.next() {

@@ -64,7 +64,8 @@ final class LongReads {
     private func start(_ read: WaitingRead) {
         underWay += 1
         let begun = context.loop.now
-        let (message, inParts) = (read.message, read.call.takesParts)
+        let message = read.message
+        let inParts = read.call.takesParts
         rangeThread.read(context) { [context] store, reader in
             try RangeResponse(to: message, inParts: inParts, context, store, reader)
         } then: { [self] outcome in

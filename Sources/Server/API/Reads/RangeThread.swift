@@ -1,14 +1,14 @@
 // A thread that reads the ranges that are too long for an event loop, one after another.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
 
 /// Reads long ranges on its own thread, so that they do not block other clients.
 package final class RangeThread: Sendable {
-    private enum Job: @unchecked Sendable {
-        // Unchecked: a loop hands the values of the closure over, and does not use them until it has the result.
-        case read((LMDBRecordReader) -> Void)
+    private enum Job: Sendable {
+        case read(@Sendable (LMDBRecordReader) -> Void)
         case stop
     }
 
@@ -36,13 +36,14 @@ package final class RangeThread: Sendable {
         _ context: LoopContext, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
         then: @escaping (Result<Value, RPCStatus>) -> Void
     ) {
-        let (store, loop, counters) = (node.store, context.loop, context.sharedCounters)
-        let job = Job.read { reader in
+        // The loop does not use the values of `work` until it has the result.
+        let work = Handover(work)
+        let back = LoopContinuation(on: context.loop, then)
+        let job = Job.read { [store = node.store, loop = context.loop, counters = context.sharedCounters] reader in
             counters.longReads.add(1, ordering: .relaxed)
-            let outcome = Result { try work(store, reader) }.mapError { RPCStatus($0) }
+            let outcome = Handover(Result { try work.value(store, reader) }.mapError { RPCStatus($0) })
             counters.longReads.subtract(1, ordering: .relaxed)
-            let back = LoopContinuation { (_: Void) in then(outcome) }
-            loop.eventLoop.execute { loop.batch { back.body(()) } }
+            loop.eventLoop.execute { loop.batch { back.body(outcome.value) } }
         }
         jobs.post(job)
     }

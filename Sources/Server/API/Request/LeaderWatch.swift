@@ -52,7 +52,7 @@ final class LeaderWatch {
         call.pauseReceiving()
         held[ObjectIdentifier(call)] = (call, .now() + holdTime)
         guard holdTimer == nil else { return }
-        let tick = LoopContinuation { [weak self] (_: Void) in self?.lookAfterHeld() }
+        let tick = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.lookAfterHeld() }
         holdTimer = context.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: Self.holdInterval, delay: Self.holdInterval
         ) { _ in tick.body(()) }
@@ -99,7 +99,7 @@ final class LeaderWatch {
         guard timer == nil else { return }
         timeoutsWithoutLeader = 0
         let timeout = electionTimeout
-        let tick = LoopContinuation { [weak self] (_: Void) in self?.electionTimeoutPassed() }
+        let tick = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.electionTimeoutPassed() }
         timer = context.loop.eventLoop.scheduleRepeatedTask(initialDelay: timeout, delay: timeout) {
             _ in tick.body(())
         }

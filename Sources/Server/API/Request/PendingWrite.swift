@@ -1,5 +1,4 @@
-// Requests that wait for the replica. Unchecked `Sendable`: they travel to the replica and back, but only their own
-// event loop uses them.
+// Requests that wait for the replica. They travel there and back.
 
 import MoonraftMVCC
 import MoonraftNode
@@ -9,13 +8,14 @@ import MoonraftStateMachine
 
 /// A request that waits for its command to be applied.
 final class PendingWrite: ResponseWaiter, @unchecked Sendable {
+    // Unchecked: the event loop of the request is the owner.
     private let request: Request
     let loopIndex: Int
     /// The proposed command. ``LoopContext/waitingWriteBytes`` includes its length until the result is known.
     private let entry: [UInt8]
     private let showsRevision: Bool
     let requester: String?
-    /// Set if the log was slow.
+    /// Set if the log was slow. The replica sets it before it responds, while the loop does not use it.
     private var late: SlowProposal?
 
     init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, requester: String?) {
@@ -33,6 +33,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     }
 
     func replicaResponded(_ response: ReplicaResponse) {
+        request.context.loop.assertOwner()
         request.context.waitingWriteBytes -= entry.count
         switch response {
         case .applied(let result, let index, let term):
@@ -53,7 +54,6 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
                     body: request.trail?.response ?? result.body,
                     at: position, about: description(result.events))
             }
-        case .rejected(.notCapable) where Command.kind(of: entry) == .pluginSet: request.pushForOlderMembers(entry)
         case .rejected(let error):
             request.reject(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
         default: preconditionFailure("a command got the response \(response)")
@@ -63,6 +63,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
 
 /// A request that waits until a linearizable read is allowed.
 final class PendingRead: ResponseWaiter, @unchecked Sendable {
+    // Unchecked: the event loop of the request is the owner.
     private let request: Request
     let loopIndex: Int
     private let about: () -> SlowRequest
@@ -82,6 +83,7 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
     }
 
     func run() {
+        request.context.loop.assertOwner()
         do { try body() } catch { request.reject(RPCStatus(error), about: about()) }
     }
 

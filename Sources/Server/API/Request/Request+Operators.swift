@@ -57,7 +57,7 @@ extension Request {
         _ work: @escaping @Sendable (Backend) throws -> Value, response: @escaping (Value) -> [UInt8]
     ) {
         let loop = context.loop
-        let back = LoopContinuation { (outcome: Result<Value, RPCStatus>) in
+        let back = LoopContinuation(on: context.loop) { (outcome: Result<Value, RPCStatus>) in
             switch outcome {
             case .success(let value): self.respond(response(value))
             case .failure(let status): reject(status)

@@ -25,7 +25,8 @@ extension SlowRequest {
             case .put: key = (try? PutRequestView(command.body))?.key.array ?? []
             case .deleteRange:
                 guard let request = try? DeleteRangeRequestView(command.body) else { return }
-                (key, rangeEnd) = (request.key.array, request.rangeEnd.array)
+                key = request.key.array
+                rangeEnd = request.rangeEnd.array
             case .txn: describe(txn: command.body)
             default: break
             }
@@ -36,7 +37,8 @@ extension SlowRequest {
     init(range message: UnsafeRawBufferPointer, keys: Int64? = nil, responseBytes: Int = 0) {
         self.init()
         guard let request = try? RangeRequestView(message) else { return }
-        (key, rangeEnd) = (request.key.array, request.rangeEnd.array)
+        key = request.key.array
+        rangeEnd = request.rangeEnd.array
         self.keys = keys
         self.responseBytes = responseBytes
     }

@@ -50,11 +50,11 @@ extension AuthService {
             return propose(hash)
         }
         let bytes = [UInt8](password.utf8)
-        if bytes.count > PasswordThread.maximumPasswordBytes || bytes.contains(0) {
+        if bytes.count > PasswordThread.maxPasswordBytes || bytes.contains(0) {
             return request.reject(.unusablePassword)
         }
         let loop = context.loop
-        let back = LoopContinuation { (result: Result<String, RPCStatus>) in
+        let back = LoopContinuation(on: context.loop) { (result: Result<String, RPCStatus>) in
             switch result {
             case .success(let hash): propose(hash)
             case .failure(let status): request.reject(status)
@@ -87,7 +87,7 @@ extension AuthService {
             var response = Etcdserverpb_AuthUserGetResponse()
             response.header = context.generatedHeader()
             response.roles = user.roles.map(\.text)
-            return encodeMessage(response)
+            return response.encoded
         }
     }
 
@@ -97,7 +97,7 @@ extension AuthService {
             var response = Etcdserverpb_AuthUserListResponse()
             response.header = context.generatedHeader()
             response.users = auth.sortedUsers.map(\.name.text)
-            return encodeMessage(response)
+            return response.encoded
         }
     }
 
@@ -145,7 +145,7 @@ extension AuthService {
                 perm.rangeEnd = .init(permission.rangeEnd)
                 return perm
             }
-            return encodeMessage(response)
+            return response.encoded
         }
     }
 
@@ -155,7 +155,7 @@ extension AuthService {
             var response = Etcdserverpb_AuthRoleListResponse()
             response.header = context.generatedHeader()
             response.roles = auth.sortedRoles.map(\.name.text)
-            return encodeMessage(response)
+            return response.encoded
         }
     }
 
@@ -183,5 +183,5 @@ extension AuthService {
 extension RPCStatus {
     static let unusablePassword = RPCStatus(
         .invalidArgument,
-        "moonraft: a password has at most \(PasswordThread.maximumPasswordBytes) bytes, and none of them is zero")
+        "moonraft: a password has at most \(PasswordThread.maxPasswordBytes) bytes, and none of them is zero")
 }

@@ -16,7 +16,7 @@ final class AuthService {
     private let gate: PolicyGate?
 
     /// The maximum number of login attempts if the password changes while it is checked.
-    private static let maximumAttempts = 5
+    private static let maxAttempts = 5
 
     init(_ path: RequestPath, _ passwords: PasswordThread) {
         self.path = path
@@ -36,7 +36,7 @@ final class AuthService {
                 response.header = context.generatedHeader()
                 response.enabled = auth.isEnabled
                 response.authRevision = auth.revision
-                request.respond(encodeMessage(response))
+                request.respond(response.encoded)
             }
         }
     }
@@ -65,14 +65,14 @@ final class AuthService {
         request.trail = gate?.trail(request.call, .authenticate, message)
         request.whenReadable(serializable: false) { [self] in
             guard context.node.auth.isEnabled else { return try askPlugins(request, login, else: .authNotEnabled) }
-            logIn(request, login, attempts: Self.maximumAttempts)
+            logIn(request, login, attempts: Self.maxAttempts)
         }
     }
 
     private func logIn(_ request: Request, _ login: Etcdserverpb_AuthenticateRequest, attempts: Int) {
         let auth = context.node.auth
         let hash = auth.users[AuthName(login.name)].flatMap { $0.hasPassword ? $0.passwordHash : nil }
-        let back = LoopContinuation { [self] (result: Result<Bool, RPCStatus>) in
+        let back = LoopContinuation(on: context.loop) { [self] (result: Result<Bool, RPCStatus>) in
             do {
                 if try result.get() { return signIn(request, login, auth.revision, attempts: attempts) }
                 if hash != nil {
@@ -86,7 +86,7 @@ final class AuthService {
         }
         let loop = context.loop
         passwords.check(
-            Array(login.password.utf8.prefix(PasswordThread.maximumPasswordBytes)), against: hash,
+            Array(login.password.utf8.prefix(PasswordThread.maxPasswordBytes)), against: hash,
             for: request.call
         ) { result in
             loop.eventLoop.execute { loop.batch { back.body(result) } }
@@ -144,6 +144,6 @@ final class AuthService {
         var response = Etcdserverpb_AuthenticateResponse()
         response.header = context.generatedHeader()
         response.token = token
-        request.respond(encodeMessage(response))
+        request.respond(response.encoded)
     }
 }

@@ -34,9 +34,9 @@ final class ClusterService {
             try change(request, .add(member)) { [context] members in
                 var response = Etcdserverpb_MemberAddResponse()
                 response.header = context.generatedHeader(revision: 0)
-                response.member = Etcdserverpb_Member(member)
+                response.member = member.proto
                 response.members = members
-                return encodeMessage(response)
+                return response.encoded
             }
         }
     }
@@ -48,7 +48,7 @@ final class ClusterService {
                 var response = Etcdserverpb_MemberRemoveResponse()
                 response.header = context.generatedHeader(revision: 0)
                 response.members = members
-                return encodeMessage(response)
+                return response.encoded
             }
         }
     }
@@ -63,7 +63,7 @@ final class ClusterService {
                 var response = Etcdserverpb_MemberPromoteResponse()
                 response.header = context.generatedHeader(revision: 0)
                 response.members = members
-                return encodeMessage(response)
+                return response.encoded
             }
         }
     }
@@ -93,7 +93,7 @@ final class ClusterService {
         let node = context.node
         request.ask(requester: request.requester, { node.changeMembership(change, $0) }, rejected: rejected) { result in
             guard case .membershipChanged(let members) = result else { throw RPCStatus.unexpected(result) }
-            request.respond(response(members.map(Etcdserverpb_Member.init)))
+            request.respond(response(members.map(\.proto)))
         }
     }
 
@@ -118,21 +118,10 @@ final class ClusterService {
                     guard case .members(let members) = result else { throw RPCStatus.unexpected(result) }
                     var response = Etcdserverpb_MemberListResponse()
                     response.header = context.generatedHeader(revision: 0)
-                    response.members = members.map(Etcdserverpb_Member.init)
-                    request.respond(encodeMessage(response))
+                    response.members = members.map(\.proto)
+                    request.respond(response.encoded)
                 }
             }
         }
-    }
-}
-
-extension Etcdserverpb_Member {
-    init(_ member: Member) {
-        self.init()
-        id = member.id
-        name = member.name
-        peerUrls = member.peerURLs
-        clientUrls = member.clientURLs
-        isLearner = member.isLearner
     }
 }

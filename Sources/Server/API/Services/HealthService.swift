@@ -18,7 +18,7 @@ enum HealthService {
     private static func encodeResponse(_ status: Grpc_Health_V1_HealthCheckResponse.ServingStatus) -> [UInt8] {
         var response = Grpc_Health_V1_HealthCheckResponse()
         response.status = status
-        return encodeMessage(response)
+        return response.encoded
     }
 
     /// Sends the status, and sends it again when the member becomes ready. The other direction drains the connection.

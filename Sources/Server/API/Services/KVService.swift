@@ -129,11 +129,11 @@ final class KVService {
         do {
             var body = ByteWriter(capacity: 1024)
             let result = try context.node.store.range(
-                RangeQuery(range), maximumChunks: Self.maxChunksOnLoop, reader: context.reader, into: &body)
+                RangeQuery(range), maxChunks: Self.maxChunksOnLoop, reader: context.reader, into: &body)
             guard let result else { return longReads.add([UInt8](message), request) }
             try request.checkRead(.range, message)
             result.appendEnd(to: &body)
-            let responseBytes = ResponseHeader.maximumSize + body.count
+            let responseBytes = ResponseHeader.maxSize + body.count
             request.respond(
                 revision: result.revision, term: context.term, body: body.bytes,
                 about: SlowRequest(range: message, keys: result.count, responseBytes: responseBytes))
@@ -163,6 +163,6 @@ final class KVService {
         guard request.rangeEnd.isEmpty else { return false }
         var body = ByteWriter(capacity: 256)
         let result = try? context.node.store.range(RangeQuery(request), reader: context.reader, into: &body)
-        return result == nil || body.count < ServerCall.smallResponseBytes - ResponseHeader.maximumSize - 16
+        return result == nil || body.count < ServerCall.smallResponseBytes - ResponseHeader.maxSize - 16
     }
 }

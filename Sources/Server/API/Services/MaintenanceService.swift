@@ -31,7 +31,7 @@ final class MaintenanceService {
                 if request.user != nil || !request.path.access.isAuthEnabled {
                     status.errors += gate?.recentWarnings ?? []
                 }
-                request.respond(encodeMessage(status))
+                request.respond(status.encoded)
             }
         }
     }
@@ -65,7 +65,7 @@ final class MaintenanceService {
         var alarm: Etcdserverpb_AlarmRequest = try decodeMessage(message)
         // Drop unknown fields. They include known fields with a wrong wire type, which are malformed in a log entry.
         alarm.unknownFields = UnknownStorage()
-        let body = encodeMessage(alarm)
+        let body = alarm.encoded
         request.admit(.alarm, message) { [alarm] request, _ in
             if alarm.action != .get {
                 request.trail?.describe("\(alarm.action) \(alarm.alarm)", [("member", .id(alarm.memberID))])
@@ -114,7 +114,7 @@ final class MaintenanceService {
                     var response = Etcdserverpb_HashResponse()
                     response.header = context.generatedHeader()
                     response.hash = hash
-                    return encodeMessage(response)
+                    return response.encoded
                 }
             }
         }
@@ -142,7 +142,7 @@ final class MaintenanceService {
                 response.hash = found.hash
                 response.compactRevision = found.compactRevision
                 response.hashRevision = found.hashRevision
-                return encodeMessage(response)
+                return response.encoded
             }
         }
     }
@@ -158,7 +158,7 @@ final class MaintenanceService {
                 if let failure { throw RPCStatus(.failedPrecondition, failure) }
                 var response = Etcdserverpb_DefragmentResponse()
                 response.header = context.generatedHeader()
-                request.respond(encodeMessage(response))
+                request.respond(response.encoded)
             }
         }
     }
@@ -194,7 +194,7 @@ final class MaintenanceService {
             request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { response in
                 guard case .leadershipTransferred = response else { throw RPCStatus.unexpected(response) }
                 // As in etcd, only this response has no header.
-                request.respond(encodeMessage(Etcdserverpb_MoveLeaderResponse()))
+                request.respond(Etcdserverpb_MoveLeaderResponse().encoded)
             }
         }
     }

@@ -11,7 +11,8 @@ enum Migration {
         let step = [UInt8](message)
         // Data that does not fit must be rejected now, not after the cut-over.
         let decoded = try ImportStep(message)
-        let (action, source) = (decoded.action, decoded.source)
+        let action = decoded.action
+        let source = decoded.source
         let cost = action == .records ? step.count : 0
         request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { request, _ in
             request.trail?.describe(

@@ -29,7 +29,7 @@ final class PluginService {
 
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
-        request.respond(encodeMessage(Google_Protobuf_StringValue(admin?.list() ?? "[]")))
+        request.respond(Google_Protobuf_StringValue(admin?.list() ?? "[]").encoded)
     }
 
     func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -38,13 +38,14 @@ final class PluginService {
             return request.path.reject(request, .tooManyRequests, message)
         }
         pendingReloads += 1
-        let back = LoopContinuation { [self] (problem: String?) in
+        let back = LoopContinuation(on: context.loop) { [self] (problem: String?) in
             pendingReloads -= 1
             let json = problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" } ?? "{\"ok\":true}"
-            request.respond(encodeMessage(Google_Protobuf_StringValue(json)))
+            request.respond(Google_Protobuf_StringValue(json).encoded)
         }
         guard let admin else { return back.body("no plugin is bound") }
-        let (loop, caller) = (context.loop, request.administrator)
+        let loop = context.loop
+        let caller = request.administrator
         // Loading waits for the plugin thread, so it must not block the event loop.
         OwnedThread(name: "reload") {
             let problem = admin.reload(caller)
@@ -64,15 +65,14 @@ final class PluginService {
 
     func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message)
-        guard new.set.message.utf8.count <= PluginState.maximumMessageBytes else {
+        guard new.set.message.utf8.count <= PluginState.maxMessageBytes else {
             throw RPCStatus(
-                .invalidArgument, "moonraft: the message has more than \(PluginState.maximumMessageBytes) bytes")
+                .invalidArgument, "moonraft: the message has more than \(PluginState.maxMessageBytes) bytes")
         }
         let set = PluginSetRecord(
             bindings: new.set.bindings,
-            packages: new.set.packages.map {
-                PluginPackageRecord(name: $0.name, version: $0.version, digest: $0.digest, shadow: $0.shadow)
-            }, created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000),
+            packages: new.set.packages.map(PluginPackageRecord.init(proto:)),
+            created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000),
             author: Self.author(request), message: new.set.message)
         request.propose(
             Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller),
@@ -85,20 +85,14 @@ final class PluginService {
         let scalars = (request.user?.name.text ?? request.administrator.user).unicodeScalars.prefix {
             scalar in
             bytes += UTF8.width(scalar)
-            return bytes <= PluginState.maximumAuthorBytes
+            return bytes <= PluginState.maxAuthorBytes
         }
         return String(scalars)
     }
 
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let wanted: Moonraftpb_PluginActivateRequest = try decodeMessage(message)
-        let target: PluginState.Target
-        switch wanted.target {
-        case .set: target = wanted.set == 0 ? .head : .set(wanted.set)
-        case .previous: return rollBack(request)
-        case .none: target = .none
-        case .UNRECOGNIZED: throw ApplyError.malformed
-        }
+        let target = try PluginState.Target(proto: decodeMessage(message))
+        if case .previous = target { return rollBack(request) }
         request.propose(Command.pluginActivate(target, caller: request.caller), requester: request.requester)
     }
 
@@ -123,15 +117,15 @@ final class PluginService {
             let plugins = context.node.status.plugins.withLock { $0 }
             var response = Moonraftpb_PluginListResponse()
             response.header = context.generatedHeader()
-            response.sets = plugins.sortedSets.map(Moonraftpb_PluginSet.init)
+            response.sets = plugins.sortedSets.map(\.proto)
             response.head = plugins.head
             response.active = plugins.active
             response.activation = plugins.activation
             response.previous = plugins.history.last ?? 0
-            if let pending = plugins.pending { response.pending = Moonraftpb_PluginActivation(pending) }
-            response.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
+            if let pending = plugins.pending { response.pending = pending.proto }
+            response.ended = plugins.outcomes.map(\.proto)
             response.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
-            request.respond(encodeMessage(response))
+            request.respond(response.encoded)
         }
     }
 
@@ -146,39 +140,7 @@ final class PluginService {
             response.header = context.generatedHeader()
             response.count = UInt32(package.chunks.count)
             response.data = Data(package.chunks[Int(wanted.index)] ?? [])
-            request.respond(encodeMessage(response))
+            request.respond(response.encoded)
         }
-    }
-}
-
-extension Moonraftpb_PluginSet {
-    init(_ set: PluginSetRecord) {
-        self.init()
-        number = set.number
-        bindings = set.bindings
-        created = set.created
-        author = set.author
-        message = set.message
-        packages = set.packages.map { package in
-            var entry = Moonraftpb_PluginPackage()
-            entry.name = package.name
-            entry.version = package.version
-            entry.digest = package.digest
-            entry.shadow = package.shadow
-            return entry
-        }
-    }
-}
-
-extension Moonraftpb_PluginActivation {
-    init(_ activation: PluginActivation) {
-        self.init()
-        id = activation.id
-        set = activation.set
-        rollback = activation.isRollback
-        agreed = activation.agreed
-        member = activation.member
-        reason = activation.reason
-        revision = activation.revision
     }
 }

@@ -6,6 +6,7 @@ import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftWire
 
 /// Calls of procedures.
 enum ProcedureService {
@@ -23,7 +24,8 @@ enum ProcedureService {
         guard put.lease == 0, !put.ignoreLease, !put.ignoreValue else {
             throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no lease and ignores nothing")
         }
-        let (key, wantsResult) = (put.key.array, put.prevKV)
+        let key = put.key.array
+        let wantsResult = put.prevKV
         let call = ByteWriter.encode {
             $0.data(1, Array(key[ScriptCall.keyPrefix.count...]))
             $0.data(2, put.value)
@@ -31,13 +33,10 @@ enum ProcedureService {
         try call.withUnsafeBytes {
             try run(request, $0, original: message) { result in
                 guard wantsResult else { return [] }
-                // PutResponse {2 prev_kv {1 key, 5 value}}
-                return ByteWriter.encode { response in
-                    response.nested(2) {
-                        $0.data(1, key)
-                        $0.data(5, result)
-                    }
-                }
+                var response = Etcdserverpb_PutResponse()
+                response.prevKv.key = .init(key)
+                response.prevKv.value = .init(result)
+                return response.encoded
             }
         }
     }
@@ -88,13 +87,10 @@ enum ProcedureService {
     /// A transaction that does nothing itself. Its other branch needs the permissions of the call, so apply checks these
     /// again if roles have changed.
     private static func command(_ call: ScriptCall) -> [UInt8] {
-        ByteWriter.encode { txn in
-            txn.nested(3) { operation in
-                operation.nested(3) { delete in
-                    delete.data(1, call.key)
-                    delete.bool(3, true)
-                }
-            }
+        let delete = Etcdserverpb_DeleteRangeRequest.with {
+            $0.key = .init(call.key)
+            $0.prevKv = true
         }
+        return Etcdserverpb_TxnRequest.with { $0.failure = [.with { $0.requestDeleteRange = delete }] }.encoded
     }
 }

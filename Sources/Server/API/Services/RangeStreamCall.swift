@@ -47,7 +47,8 @@ final class RangeStreamCall: CallHandler {
             guard isSelected || path.needsUser(.rangeStream) else { return begin([UInt8](bytes), call, false) }
             path.admit(call, .rangeStream, bytes) { [self] request, rejection, message in
                 if let rejection { return request.rejectStream(rejection) }
-                (trail, caller) = (request.trail, request.caller)
+                trail = request.trail
+                caller = request.caller
                 begin([UInt8](message), call, request.hasReadIndex)
             }
         } catch let error as DecodeError {
@@ -165,7 +166,7 @@ final class RangeStreamCall: CallHandler {
                     query.revision = revision
                     // The next values may be much larger than those before. The first chunk has ten keys and must count
                     // all.
-                    query.maximumBytes = context.options.maxRequestBytes
+                    query.maxBytes = context.options.maxRequestBytes
                 }
                 return try context.node.store.range(query, reader: context.reader, into: &body)
             }

@@ -61,7 +61,7 @@ final class SnapshotStream: CallHandler {
 
     private func copy(_ call: ServerCall) {
         guard call.isOpen else { return completed(.abandoned) }
-        let back = LoopContinuation { [self] (output: SnapshotWorker.Output) in take(output, call) }
+        let back = LoopContinuation(on: context.loop) { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
             sharedCounters: context.sharedCounters, node: context.node, format: format

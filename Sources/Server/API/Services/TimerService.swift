@@ -11,10 +11,10 @@ import NIOCore
 /// The timers of a member. Confined to its first event loop.
 final class TimerService {
     /// How soon it notices a new leader or new plugins.
-    private static let longestSleep = TimeAmount.seconds(1)
+    private static let maxSleep = TimeAmount.seconds(1)
     /// The pause after a failed step doubles from the first to the longest.
     private static let firstPause = TimeAmount.seconds(1)
-    private static let longestPause = TimeAmount.seconds(60)
+    private static let maxPause = TimeAmount.seconds(60)
     private static let checks: [AdmissionCheck] = [
         .plugins, .identity, .script, .admitMutate, .admitValidate, .conflicts, .audit,
     ]
@@ -32,7 +32,7 @@ final class TimerService {
     init(_ path: RequestPath, _ gate: PolicyGate) {
         self.path = path
         self.gate = gate
-        wake(in: Self.longestSleep)
+        wake(in: Self.maxSleep)
     }
 
     private func wake(in delay: TimeAmount) {
@@ -43,13 +43,16 @@ final class TimerService {
 
     /// Starts the steps that are due.
     private func check() {
-        var delay = Self.longestSleep
+        var delay = Self.maxSleep
         defer { if !context.isStopping { wake(in: delay) } }
         guard context.status.leader.load(ordering: .relaxed) == context.node.memberID, !context.isStopping,
             context.status.serving == .yes
         else { return }
         gate.refreshIfReloaded()
-        if generation != gate.generation { (generation, failures) = (gate.generation, [:]) }
+        if generation != gate.generation {
+            generation = gate.generation
+            failures = [:]
+        }
         let now = Int64(clamping: wallClockNanoseconds() / 1_000_000)
         for plugin in gate.plugins.set.plugins {
             for (function, schedule) in plugin.timers {
@@ -100,7 +103,7 @@ final class TimerService {
             path.propose(.txn, [], for: client, nil, request.trail, request.activation, origin: .plugin) { [self] in
                 if case .failure(let status) = $0 { return finished(name, plugin, status) }
                 if script.result != nil && script.timerStep?.state.cursor == nil {
-                    plugin.logTimer(name, "its run is ended after \(ScriptCall.maximumSteps) steps")
+                    plugin.logTimer(name, "its run is ended after \(ScriptCall.maxSteps) steps")
                 }
                 finished(name, plugin, nil)
             }
@@ -111,9 +114,9 @@ final class TimerService {
     private func finished(_ name: String, _ plugin: LoadedPlugin, _ failure: RPCStatus?) {
         running.remove(name)
         // Another member has run the step, or other plugins will.
-        let isOvertaken = [ApplyError.timerStepTaken, .pluginsChanged].contains { $0.message == failure?.message }
+        let isOvertaken = [.timerStepTaken, .pluginsChanged].contains(failure?.reason)
         if let failure, !isOvertaken {
-            let pause = failures[name].map { min($0.pause * 2, Self.longestPause) } ?? Self.firstPause
+            let pause = failures[name].map { min($0.pause * 2, Self.maxPause) } ?? Self.firstPause
             failures[name] = (pause, .now() + pause)
             plugin.logTimer(name, failure.message)
         } else {

@@ -47,7 +47,7 @@ final class WatchHub {
     /// Subscribes to the event bus. Events are queued only while there are watchers.
     func subscribe() {
         let loop = context.loop
-        let wake = LoopContinuation { [weak self] (_: Void) in self?.drain() }
+        let wake = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.drain() }
         let subscriber = EventSubscriber(
             maxEvents: context.options.eventQueueLength, maxBytes: context.options.eventQueueBytes,
             startRevision: context.node.store.currentRevision, isActive: false,
@@ -173,7 +173,8 @@ final class WatchHub {
     /// Ends a watcher whose user may no longer read its range.
     private func endIfRejected(_ watcher: Watcher) {
         guard let range = group(of: watcher) else { return }
-        let (key, rangeEnd) = (range.key.array, range.rangeEnd.array)
+        let key = range.key.array
+        let rangeEnd = range.rangeEnd.array
         if let rejection = access.rejection(ofWatch: key, rangeEnd, by: watcher.caller) {
             watcher.stream.rejected(watcher, key: key, rangeEnd: rangeEnd, rejection)
         }

@@ -240,7 +240,7 @@ final class WatchStream: CallHandler, WatcherStream {
         // Add up to 10 %, so that streams opened together do not send at the same time.
         let delay = TimeAmount.nanoseconds(
             Int64(clamping: interval &+ UInt64.random(in: 0...interval / 10)))
-        let tick = LoopContinuation { [self] (_: Void) in progressTick() }
+        let tick = LoopContinuation(on: context.loop) { [self] (_: Void) in progressTick() }
         progressTask = call.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: delay, delay: delay
         ) { _ in tick.body(()) }

@@ -1,23 +1,17 @@
 // Translates the entries of etcd's log to ours. The requests in them are the same messages; both formats store the
-// requesting user next to them. An entry of etcd is an InternalRaftRequest with a header {2 username, 3 auth_revision}
-// in field 100 and one request in the field of its kind.
+// requesting user next to them.
 
-import MoonraftKVCodec
+import FoundationEssentials
+import MoonraftFormats
 import MoonraftStateMachine
 import MoonraftText
+import MoonraftWire
 
 enum EtcdCommands {
     /// Why an entry cannot be translated.
     struct Rejection: Error, CustomStringConvertible {
         let description: String
     }
-
-    private static let kinds: [UInt32: Command.Kind] = [
-        4: .put, 5: .deleteRange, 6: .txn, 7: .compact, 8: .leaseGrant, 9: .leaseRevoke, 10: .alarm,
-        11: .leaseCheckpoint, 1000: .authEnable, 1011: .authDisable, 1100: .userAdd, 1101: .userDelete,
-        1103: .userChangePassword, 1104: .userGrantRole, 1105: .userRevokeRole, 1200: .roleAdd, 1201: .roleDelete,
-        1203: .roleGrantPermission, 1204: .roleRevokePermission,
-    ]
 
     /// etcd applies these without a look at their user, and proposes some of them itself.
     private static let uncheckedKinds: Set<Command.Kind> = [.compact, .leaseGrant, .alarm, .leaseCheckpoint]
@@ -42,103 +36,81 @@ enum EtcdCommands {
     ///
     /// - Parameter authRevision: while authentication is enabled, etcd rejects writes of an earlier auth revision.
     static func command(_ data: [UInt8], authRevision: UInt64 = 0) throws -> [UInt8]? {
-        try data.withUnsafeBytes { bytes in
-            var reader = ProtoReader(bytes)
-            var caller: Caller?
-            var found: (kind: Command.Kind, body: UnsafeRawBufferPointer)?
-            do throws(DecodeError) {
-                while let tag = try reader.next() {
-                    // Requests of API version 2 have this field. Their data is not imported.
-                    if tag.field == 2 { return nil }
-                    if tag.field == 100 {
-                        caller = try header(reader.slice(tag))
-                    } else if let kind = kinds[tag.field] {
-                        found = (kind, try reader.slice(tag))
-                    } else {
-                        try reader.skip(tag)
-                    }
-                }
-            } catch {
-                return nil
-            }
-            guard let found else { return nil }
-            if found.kind.requiredPermission == .keys, let caller, caller.revision < authRevision { return nil }
-            // etcd logs a request before it checks the permissions, so its log also has the requests that it denied. Apply
-            // trusts a caller of the current auth revision. With this revision, it always checks.
-            caller?.revision = .max
-            if found.kind == .userAdd || found.kind == .userChangePassword {
-                return Command.encode(
-                    kind: found.kind, body: try passwordChange(found.body, found.kind), caller: caller)
-            }
-            if uncheckedKinds.contains(found.kind) {
-                return Command.encode(kind: found.kind, origin: .core, body: found.body)
-            }
-            return Command.encode(kind: found.kind, body: found.body, caller: caller)
+        // The data of API version 2 is not imported.
+        guard let entry = try? EtcdFile_Request(serializedBytes: data), !entry.hasV2, let request = entry.request else {
+            return nil
         }
+        let (kind, bytes) = request.command
+        if uncheckedKinds.contains(kind) { return Command.encode(kind: kind, origin: .core, body: Array(bytes)) }
+        // A request that was made while authentication was off has no user.
+        let user = AuthName(String(decoding: entry.header.username, as: UTF8.self))
+        if kind.requiredPermission == .keys, !user.isEmpty, entry.header.authRevision < authRevision { return nil }
+        // etcd logs a request before it checks the permissions, so its log also has the requests that it denied. Apply
+        // trusts a caller of the current auth revision. With this revision, it always checks.
+        let caller = user.isEmpty ? nil : Caller(user: user, revision: .max)
+        return Command.encode(kind: kind, body: try body(bytes, of: kind), caller: caller)
     }
 
-    /// Nil for a request that was made while authentication was off.
-    private static func header(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Caller? {
-        var reader = ProtoReader(bytes)
-        var caller = Caller(user: "", revision: 0)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 2: caller.user = AuthName(String(decoding: try reader.slice(tag), as: UTF8.self))
-            case 3: caller.revision = try reader.uint64(tag)
-            default: try reader.skip(tag)
-            }
+    private static func body(_ bytes: Data, of kind: Command.Kind) throws -> [UInt8] {
+        switch kind {
+        case .userAdd:
+            var request = try Etcdserverpb_AuthUserAddRequest(serializedBytes: bytes)
+            request.hashedPassword = try hash(request.hashedPassword, of: request.password)
+            request.password = ""
+            return request.encoded
+        case .userChangePassword:
+            var request = try Etcdserverpb_AuthUserChangePasswordRequest(serializedBytes: bytes)
+            request.hashedPassword = try hash(request.hashedPassword, of: request.password)
+            request.password = ""
+            return request.encoded
+        default: return Array(bytes)
         }
-        return caller.user.isEmpty ? nil : caller
     }
 
     /// etcd writes the hash of a password as Base64, we write it as it is.
-    private static func passwordChange(_ body: UnsafeRawBufferPointer, _ kind: Command.Kind) throws -> [UInt8] {
-        let hashField: UInt32 = kind == .userAdd ? 4 : 3
-        var reader = ProtoReader(body)
-        var writer = ByteWriter(capacity: body.count)
-        var isPlain = false
-        var hasHash = false
-        while let tag = try reader.next() {
-            let value = try reader.slice(tag)
-            if tag.field == hashField {
-                writer.data(hashField, Base64.decode(value) ?? [])
-                hasHash = value.count > 0
-            } else if tag.field == 2 {
-                isPlain = value.count > 0
-            } else {
-                writer.message(tag.field, value)
-            }
-        }
-        if isPlain && !hasHash {
+    private static func hash(_ base64: String, of password: String) throws -> String {
+        if base64.isEmpty, !password.isEmpty {
             throw Rejection(
                 description:
                     "the log of etcd has a new password that its database lacks. Start this etcd once and stop it, "
                     + "then try again")
         }
-        return writer.bytes
+        return String(decoding: Array(base64.utf8).withUnsafeBytes { Base64.decode($0) } ?? [], as: UTF8.self)
     }
 
     private static func note(_ command: [UInt8], _ active: inout Set<Alarm>) {
-        command.withUnsafeBytes { bytes in
-            guard let parts = try? Command.parse(bytes), parts.kind == .alarm,
-                let change = try? AlarmChange(parts.body)
-            else { return }
-            if change.isActive { active.insert(change.alarm) } else { active.remove(change.alarm) }
-        }
+        guard Command.kind(of: command) == .alarm,
+            let request = try? Etcdserverpb_AlarmRequest(serializedBytes: Command.body(of: command)),
+            let type = AlarmType(request.alarm)
+        else { return }
+        let alarm = Alarm(member: request.memberID, type: type)
+        if request.action == .activate { active.insert(alarm) }
+        if request.action == .deactivate { active.remove(alarm) }
     }
 }
 
-/// etcdserverpb.AlarmRequest {1 action, 2 memberID, 3 alarm}.
-private struct AlarmChange {
-    var isActive = false
-    var alarm: Alarm
-
-    init?(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        let numbers = try EtcdLog.numbers(bytes)
-        guard let action = AlarmAction(rawValue: Int32(truncatingIfNeeded: numbers[1] ?? 0)), action != .get,
-            let type = AlarmType(rawValue: Int32(truncatingIfNeeded: numbers[3] ?? 0))
-        else { return nil }
-        isActive = action == .activate
-        alarm = Alarm(member: numbers[2] ?? 0, type: type)
+extension EtcdFile_Request.OneOf_Request {
+    fileprivate var command: (kind: Command.Kind, body: Data) {
+        switch self {
+        case .put(let body): (.put, body)
+        case .deleteRange(let body): (.deleteRange, body)
+        case .txn(let body): (.txn, body)
+        case .compaction(let body): (.compact, body)
+        case .leaseGrant(let body): (.leaseGrant, body)
+        case .leaseRevoke(let body): (.leaseRevoke, body)
+        case .alarm(let body): (.alarm, body)
+        case .leaseCheckpoint(let body): (.leaseCheckpoint, body)
+        case .authEnable(let body): (.authEnable, body)
+        case .authDisable(let body): (.authDisable, body)
+        case .userAdd(let body): (.userAdd, body)
+        case .userDelete(let body): (.userDelete, body)
+        case .userChangePassword(let body): (.userChangePassword, body)
+        case .userGrantRole(let body): (.userGrantRole, body)
+        case .userRevokeRole(let body): (.userRevokeRole, body)
+        case .roleAdd(let body): (.roleAdd, body)
+        case .roleDelete(let body): (.roleDelete, body)
+        case .roleGrantPermission(let body): (.roleGrantPermission, body)
+        case .roleRevokePermission(let body): (.roleRevokePermission, body)
+        }
     }
 }

@@ -120,8 +120,8 @@ final class EtcdImport {
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: [UInt8]?
     ) throws(BackendFileError) {
         let entry = "bucket \(bucket.name), \(String(decoding: key.prefix(64), as: UTF8.self))"
-        guard key.count <= AuthState.maximumNameBytes else {
-            throw BackendFileError(entry, "the name is longer than \(AuthState.maximumNameBytes) bytes")
+        guard key.count <= AuthState.maxNameBytes else {
+            throw BackendFileError(entry, "the name is longer than \(AuthState.maxNameBytes) bytes")
         }
         guard let value else { throw BackendFileError(entry, "cannot be decoded") }
         try value.withRawBytes { value throws(BackendFileError) in try body(bucket, key, value) }
@@ -153,7 +153,8 @@ final class EtcdImport {
         contents.isOwn = !hasClusterVersion && meta.appliedIndex > 0
         guard contents.isOwn else { return }
         // `etcdutl snapshot restore` changes these, and keeps the rest.
-        (meta.appliedIndex, meta.appliedTerm) = (contents.meta.appliedIndex, contents.meta.appliedTerm)
+        meta.appliedIndex = contents.meta.appliedIndex
+        meta.appliedTerm = contents.meta.appliedTerm
         meta.scheduledCompactRevision = max(meta.scheduledCompactRevision, contents.meta.scheduledCompactRevision)
         contents.meta = meta
         for (key, value) in ownMeta {

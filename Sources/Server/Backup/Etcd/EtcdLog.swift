@@ -5,18 +5,17 @@
 //
 //   length u64, little-endian: the lower 56 bits are the bytes of the record. If the highest bit is set, the three
 //   lowest bits of the top byte are the bytes of padding after it
-//   walpb.Record {1 type, 2 crc, 3 data}; the CRC32C continues over the data of all records
+//   a WALRecord of proto/formats/etcd_files.proto
 //
-// Types: 1 Metadata {1 NodeID, 2 ClusterID}, 2 raftpb.Entry {1 Type, 2 Term, 3 Index, 4 Data}, 3 raftpb.HardState
-// {1 term, 2 vote, 3 commit}, 4 the CRC so far, 5 walpb.Snapshot {1 index, 2 term}. An entry replaces those from its
-// index on.
+// An entry replaces those from its index on.
 
 import CMoonraftSupport
 import MoonraftBolt
 import MoonraftDisk
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftWire
 
 /// The entries after an index, and the state of the member at the end of the log.
 struct EtcdLog {
@@ -98,7 +97,7 @@ struct EtcdLog {
                 throw SnapshotError("\(place): the record is longer than the file")
             }
             let bytes = try window.bytes(at: offset, count: Int(size), place)
-            guard let record = Record(bytes), accept(record) else {
+            guard let record = try? EtcdFile_WALRecord(decoding: bytes), accept(record) else {
                 // The last write before a crash can be incomplete.
                 if isLast, Self.isTorn(bytes, at: offset) { return }
                 throw SnapshotError("\(place): the log of etcd is damaged")
@@ -108,36 +107,14 @@ struct EtcdLog {
         }
     }
 
-    private struct Record {
-        var type: Int64 = 0
-        var checksum: UInt32 = 0
-        var data = UnsafeRawBufferPointer(start: nil, count: 0)
-
-        init?(_ bytes: UnsafeRawBufferPointer) {
-            var reader = ProtoReader(bytes)
-            do throws(DecodeError) {
-                while let tag = try reader.next() {
-                    switch tag.field {
-                    case 1: type = try reader.int64(tag)
-                    case 2: checksum = UInt32(truncatingIfNeeded: try reader.uint64(tag))
-                    case 3: data = try reader.slice(tag)
-                    default: try reader.skip(tag)
-                    }
-                }
-            } catch {
-                return nil
-            }
-        }
-    }
-
     /// Whether the checksum is correct.
-    private mutating func accept(_ record: Record) -> Bool {
-        if record.type == 4 {
-            defer { checksum = record.checksum }
-            return checksum == 0 || checksum == record.checksum
+    private mutating func accept(_ record: EtcdFile_WALRecord) -> Bool {
+        if record.kind == .crc {
+            defer { checksum = record.crc }
+            return checksum == 0 || checksum == record.crc
         }
-        let next = moonraft_crc32c(checksum, record.data.baseAddress, record.data.count)
-        guard next == record.checksum else { return false }
+        let next = record.data.withUnsafeBytes { moonraft_crc32c(checksum, $0.baseAddress, $0.count) }
+        guard next == record.crc else { return false }
         checksum = next
         return true
     }
@@ -153,18 +130,19 @@ struct EtcdLog {
         return false
     }
 
-    private mutating func take(_ record: Record, _ place: String) throws {
-        switch record.type {
-        case 1:
-            let fields = try Self.numbers(record.data)
-            (memberID, clusterID) = (fields[1] ?? 0, fields[2] ?? 0)
-        case 2: try takeEntry(record.data, place)
-        case 3:
-            let fields = try Self.numbers(record.data)
-            hardState = WALHardState(term: fields[1] ?? 0, vote: fields[2] ?? 0, commit: fields[3] ?? 0)
-        case 5:
-            let fields = try Self.numbers(record.data)
-            let index = fields[1] ?? 0
+    private mutating func take(_ record: EtcdFile_WALRecord, _ place: String) throws {
+        switch record.kind {
+        case .metadata:
+            let metadata = try EtcdFile_Metadata(serializedBytes: record.data)
+            memberID = metadata.nodeID
+            clusterID = metadata.clusterID
+        case .entry: try takeEntry(EtcdFile_Entry(serializedBytes: record.data), place)
+        case .state:
+            let state = try EtcdFile_HardState(serializedBytes: record.data)
+            hardState = WALHardState(term: state.term, vote: state.vote, commit: state.commit)
+        case .snapshot:
+            let snapshot = try EtcdFile_WALSnapshot(serializedBytes: record.data)
+            let index = snapshot.index
             guard index <= applied else {
                 throw SnapshotError(
                     """
@@ -176,44 +154,22 @@ struct EtcdLog {
                 gapEnd = index
                 lastIndex = index
             }
-            if index == applied { appliedTerm = fields[2] ?? 0 }
+            if index == applied { appliedTerm = snapshot.term }
         default: break
         }
     }
 
-    /// The varint fields 1 to 3 of a message.
-    static func numbers(_ message: UnsafeRawBufferPointer) throws(DecodeError) -> [UInt32: UInt64] {
-        var reader = ProtoReader(message)
-        var fields: [UInt32: UInt64] = [:]
-        while let tag = try reader.next() {
-            if tag.field <= 3, tag.wireType == 0 {
-                fields[tag.field] = try reader.uint64(tag)
-            } else {
-                try reader.skip(tag)
-            }
-        }
-        return fields
-    }
-
-    private mutating func takeEntry(_ message: UnsafeRawBufferPointer, _ place: String) throws {
-        var reader = ProtoReader(message)
-        var entry = Entry()
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: entry.isCommand = try reader.uint64(tag) == 0
-            case 2: entry.term = try reader.uint64(tag)
-            case 3: entry.index = try reader.uint64(tag)
-            case 4: entry.data = [UInt8](try reader.slice(tag))
-            default: try reader.skip(tag)
-            }
-        }
+    private mutating func takeEntry(_ message: EtcdFile_Entry, _ place: String) throws {
+        let entry = Entry(
+            index: message.index, term: message.term, isCommand: message.type == 0, data: Array(message.data))
         if entry.index &- 1 > lastIndex { gapEnd = entry.index &- 1 }
         lastIndex = entry.index
         while let last = memberEntries.last, last.index >= entry.index { memberEntries.removeLast() }
         if !entry.isCommand || Member.published(inEtcd: entry.data) != nil { memberEntries.append(entry) }
         guard entry.index > applied else {
             appliedTerm = entry.index == applied ? entry.term : 0
-            (entries, byteCount) = ([], 0)
+            entries = []
+            byteCount = 0
             return
         }
         let position = entry.index - applied - 1

@@ -29,7 +29,8 @@ extension NewMember {
             guard try !entry.isCommand || EtcdCommands.command(entry.data) == nil, try membership.apply(entry) else {
                 break
             }
-            (meta.appliedIndex, meta.appliedTerm) = (entry.index, entry.term)
+            meta.appliedIndex = entry.index
+            meta.appliedTerm = entry.term
             later.removeFirst()
         }
         guard membership.members.contains(where: { $0.id == log.memberID }) else {
@@ -68,7 +69,10 @@ extension NewMember {
             hasAuthChange = hasAuthChange || kind.rawValue >= Command.Kind.authEnable.rawValue
         }
         hardState = log.hardState
-        if hardState.term < lastTerm { (hardState.term, hardState.vote) = (lastTerm, 0) }
+        if hardState.term < lastTerm {
+            hardState.term = lastTerm
+            hardState.vote = 0
+        }
         hardState.commit = min(max(hardState.commit, meta.appliedIndex), lastIndex)
     }
 }

@@ -1,15 +1,12 @@
-// A file `member/snap/TERM-INDEX.snap` of etcd:
+// A file `member/snap/TERM-INDEX.snap` of etcd (proto/formats/etcd_files.proto).
 //
-//   snappb.Snapshot {1 CRC32C of field 2, 2 raftpb.Snapshot}
-//   raftpb.Snapshot {1 store, 2 metadata {1 conf_state {1 voters*, 2 learners*}, 2 index}}
-//
-// The store is that of API version 2, as JSON. It is a tree of nodes with "Children" or a "Value". Below "Root" it has
+// Its store is that of API version 2, as JSON. It is a tree of nodes with "Children" or a "Value". Below "Root" it has
 // /0/members/ID/raftAttributes, /0/members/ID/attributes and /0/removed_members/ID. The values are JSON again.
 
 import CMoonraftSupport
 import FoundationEssentials
 import MoonraftDisk
-import MoonraftKVCodec
+import MoonraftFormats
 import MoonraftStateMachine
 import MoonraftText
 
@@ -29,28 +26,22 @@ struct EtcdRaftSnapshot {
     static func newest(in directory: String, upTo applied: UInt64) throws(DiskError) -> EtcdRaftSnapshot {
         for name in try PosixDisk().list(directory).sorted(by: >) where name.hasSuffix(".snap") {
             let data = try? Data(contentsOf: URL(fileURLWithPath: "\(directory)/\(name)"), options: .mappedIfSafe)
-            if let found = try? data?.withUnsafeBytes(parse), found.index <= applied { return found }
+            if let found = try? data.flatMap(parse), found.index <= applied { return found }
         }
         return EtcdRaftSnapshot()
     }
 
     /// Nil if the checksum is wrong, or the store has no members.
-    private static func parse(_ file: UnsafeRawBufferPointer) throws -> EtcdRaftSnapshot? {
-        let body = try file.field(2)
-        guard try EtcdLog.numbers(file)[1] == UInt64(moonraft_crc32c(0, body.baseAddress, body.count)) else {
+    private static func parse(_ bytes: Data) throws -> EtcdRaftSnapshot? {
+        let file = try EtcdFile_SnapshotFile(serializedBytes: bytes)
+        guard file.crc == file.data.withUnsafeBytes({ moonraft_crc32c(0, $0.baseAddress, $0.count) }) else {
             return nil
         }
-        let metadata = try body.field(2)
-        var snapshot = EtcdRaftSnapshot(index: try EtcdLog.numbers(metadata)[2] ?? 0)
-        var reader = ProtoReader(try metadata.field(1))
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: snapshot.voters.append(try reader.uint64(tag))
-            case 2: snapshot.learners.append(try reader.uint64(tag))
-            default: try reader.skip(tag)
-            }
-        }
-        let cluster = try JSONValue.parse([UInt8](body.field(1)), .lenient)["Root"]?["Children"]?["0"]?["Children"]
+        let body = try EtcdFile_Snapshot(serializedBytes: file.data)
+        var snapshot = EtcdRaftSnapshot(
+            index: body.metadata.index, voters: body.metadata.confState.voters,
+            learners: body.metadata.confState.learners)
+        let cluster = try JSONValue.parse(Array(body.store), .lenient)["Root"]?["Children"]?["0"]?["Children"]
         snapshot.members = try children(of: cluster?["members"]).map { try member($0.id, $0.node) }
         snapshot.removedIDs = children(of: cluster?["removed_members"]).map(\.id)
         return snapshot.members.isEmpty ? nil : snapshot

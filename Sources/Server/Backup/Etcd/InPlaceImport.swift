@@ -84,7 +84,8 @@ package struct InPlaceImport {
 
     /// Restore scripts often replace only `member`, so an earlier original may exist.
     private func unusedName() -> String {
-        var (name, number) = (root + "/member.etcd", 1)
+        var name = root + "/member.etcd"
+        var number = 1
         while access(name, F_OK) == 0 {
             number += 1
             name = root + "/member.etcd.\(number)"

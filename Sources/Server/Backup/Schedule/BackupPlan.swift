@@ -74,7 +74,7 @@ package struct BackupPlan: Sendable {
     }
 
     /// How long a member waits for each member ranked before it, in seconds.
-    private var patience: Int64 { min(max(options.intervalSeconds, Self.leastPatience), Self.mostPatience) }
+    private var patience: Int64 { min(max(options.intervalSeconds, Self.leastPatience), Self.maxPatience) }
 
     // MARK: What stays
 
@@ -110,5 +110,5 @@ package struct BackupPlan: Sendable {
     /// How far the clocks of members that share a directory may differ, in seconds.
     private static let clockTolerance: Int64 = 60
     private static let leastPatience: Int64 = 10
-    private static let mostPatience: Int64 = 600
+    private static let maxPatience: Int64 = 600
 }

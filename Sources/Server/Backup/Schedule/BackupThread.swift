@@ -117,7 +117,10 @@ package final class BackupThread: Sendable {
             let now = Int64(time(nil))
             let plan = try look(memory)
             memory.histories = plan.histories
-            if memory.place != plan.place { (memory.place, memory.since) = (plan.place, now) }
+            if memory.place != plan.place {
+                memory.place = plan.place
+                memory.since = now
+            }
             let newest = plan.newest(at: now)
             state.withLock { $0.lastTime = newest?.time ?? 0 }
             shared.report(newest.map { BackupAnnouncement(time: $0.time, history: $0.history) })

@@ -23,7 +23,8 @@ enum BackendStream {
             guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &pair) == 0 else {
                 throw .disk(DiskError(.open, path: path, .system(errno)))
             }
-            (reading, writing) = (pair[0], pair[1])
+            reading = pair[0]
+            writing = pair[1]
         }
 
         deinit {

@@ -4,7 +4,7 @@ import { isText, quote, quoteBytes, text, toBase64 } from "./bytes.js";
 import { session } from "./gateway.js";
 
 /** Longer values go through a pipe, because the length of an argument is limited. */
-const longestArgument = 4096;
+const maxArgumentLength = 4096;
 
 /** The console cannot know where a user keeps its certificates, so the user enters those flags once. */
 export const connectionFlags = {
@@ -36,7 +36,7 @@ export function moonctl(words, names = [], endpoints = location.origin) {
 /** `flags` begins with a space, or is empty. */
 export function putCommand(key, value, flags) {
   const isPlain = isText(value) && !value.includes(0x0d);
-  if ((isPlain && value.length <= longestArgument) || key.includes(0)) return moonctl(`put${flags}`, [key, isPlain ? text(value) : ""]);
+  if ((isPlain && value.length <= maxArgumentLength) || key.includes(0)) return moonctl(`put${flags}`, [key, isPlain ? text(value) : ""]);
   const source = isPlain ? `printf %s ${quote(text(value))}` : `printf %s ${toBase64(value)} | base64 -d`;
   return `${source} | ${moonctl(`put${flags}`, [key])}`;
 }

@@ -6,7 +6,7 @@ import { showDiff } from "./diff.js";
 import { button, commandBox, element, input, replace, setText, status } from "./dom.js";
 import { count } from "./format.js";
 import { call } from "./gateway.js";
-import { compactJSON, formatJSON, highlight, isJSON, language, mostColouredLength, readable } from "./value.js";
+import { compactJSON, formatJSON, highlight, isJSON, language, maxColouredLength, readable } from "./value.js";
 import { viewer } from "./viewer.js";
 import { commit, conditionalWrite, Conflict, dryRun, hasSurprises, showDryRun } from "./write.js";
 
@@ -97,7 +97,7 @@ export class Editor {
   changed() {
     const source = this.area.value;
     const kind = this.hasEscapes ? "" : language(source);
-    const isLong = source.length > mostColouredLength;
+    const isLong = source.length > maxColouredLength;
     this.code.classList.toggle("plain", isLong);
     this.paint(isLong ? [] : source.split("\n"), kind);
     this.json.hidden = kind !== "json";

@@ -6,7 +6,7 @@ import { fields } from "./protobuf.js";
 
 const mostShownBytes = 256 * 1024;
 /** Longer texts get no colours, because each token is an element. */
-export const mostColouredLength = 64 * 1024;
+export const maxColouredLength = 64 * 1024;
 /** Deeper levels of JSON are not indented further, so the text cannot grow with the square of its length. */
 const deepestIndent = 32;
 
@@ -55,7 +55,7 @@ const patterns = {
 
 /** The text as nodes with colours. */
 export function highlight(source, kind = language(source)) {
-  const pattern = source.length <= mostColouredLength && patterns[kind];
+  const pattern = source.length <= maxColouredLength && patterns[kind];
   if (!pattern) return [source];
   const nodes = [];
   let end = 0;

@@ -19,7 +19,7 @@ package final class EventLogger: Sendable {
     private static let queueLength = 1_024
 
     private let queue = Mailbox<Item>(capacity: queueLength)
-    private let budget = Mutex(LogRateLimit())
+    private let budget = Mutex(LogEventBudget())
     /// This member's id; 0 until `started`.
     private let member = Atomic<UInt64>(0)
     private let isWritten = Atomic<Bool>(false)

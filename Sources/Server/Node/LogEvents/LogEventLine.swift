@@ -16,6 +16,8 @@ package struct LogEventLine: Sendable {
 
     package let level: NoteLevel
     package let message: String
+    /// Whether it is written only under the name `etcd`.
+    package private(set) var isInEtcdsWords = false
     package private(set) var fields: [(name: String, value: Value)] = []
 
     private init(_ level: NoteLevel, _ message: String) {
@@ -177,6 +179,9 @@ package struct LogEventLine: Sendable {
             add("revision", count: revision)
             add("took", time: took)
             add("advice", "check the disk. A damaged file is kept as member/damaged.mdb in the data directory")
+        case .featureLevelRaised(let level):
+            self.init(.info, "raised the feature level")
+            add("feature_level", level.description)
         case .databaseConverted(let hasChecksums):
             self.init(.info, "converted the database")
             add("checksums", hasChecksums ? "on" : "off")
@@ -291,6 +296,7 @@ package struct LogEventLine: Sendable {
             add("revision", count: revision)
 
         case .note(let level, let text): self.init(level, text)
+        case .etcdLine(let line): self.init(line)
         }
     }
 
@@ -407,19 +413,19 @@ package struct LogEventLine: Sendable {
     }
 
     /// Bytes of a key that are shown.
-    private static let maximumKeyBytes = 128
+    private static let maxKeyBytes = 128
 
-    /// Printable ASCII unchanged, other bytes as `\xNN`, cut after `maximumKeyBytes`.
+    /// Printable ASCII unchanged, other bytes as `\xNN`, cut after `maxKeyBytes`.
     static func escaped(_ key: [UInt8]) -> String {
         var text = ""
-        for byte in key.prefix(maximumKeyBytes) {
+        for byte in key.prefix(maxKeyBytes) {
             if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
                 text.unicodeScalars.append(Unicode.Scalar(byte))
             } else {
                 text += (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
             }
         }
-        return key.count > maximumKeyBytes ? "\(text)… (\(key.count) bytes)" : text
+        return key.count > maxKeyBytes ? "\(text)… (\(key.count) bytes)" : text
     }
 
     /// A duration with about three significant digits: "1.31s", "12.5ms", "850µs".
@@ -443,4 +449,21 @@ package struct LogEventLine: Sendable {
 
 extension MemberName {
     fileprivate init(_ member: Member) { self.init(id: member.id, name: member.name) }
+}
+
+extension LogEventLine {
+    fileprivate init(_ line: EtcdLogLine) {
+        let (level, message, error): (NoteLevel, String, String?) =
+            switch line {
+            case .published: (.info, "published local member to cluster through raft", nil)
+            case .capabilitiesEnabled: (.info, "enabled capabilities for version", nil)
+            case .clusterIDMismatch: (.warning, "request sent was ignored by remote peer", "cluster ID mismatch")
+            case .memberIDMismatch: (.warning, "ignored streaming request; ID mismatch", nil)
+            case .badCertificate: (.warning, "rejected connection", "remote error: tls: bad certificate")
+            case .certificateRejected: (.warning, "rejected connection", "client certificate authentication failed")
+            }
+        self.init(level, message)
+        if let error { add("error", error) }
+        isInEtcdsWords = true
+    }
 }

@@ -7,7 +7,7 @@ package struct JWTOptions: Sendable {
     /// Seconds by which clocks may differ.
     package var leeway = 60.0
     /// Seconds since `iat`.
-    package var maximumAge: Double?
+    package var maxAge: Double?
     package var required = ["exp"]
     package init() {}
 }
@@ -18,7 +18,7 @@ extension JWTKeySet {
     /// - Returns: the claims, a JSON object.
     /// - Throws: the first reason to reject the token.
     package func verify(_ token: [UInt8], _ options: JWTOptions, now: Double) throws(JWTError) -> JSONValue {
-        guard token.count <= Self.maximumTokenBytes else { throw JWTError("the token is too large") }
+        guard token.count <= Self.maxTokenBytes else { throw JWTError("the token is too large") }
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 3 else { throw JWTError("not a token of three parts") }
         guard let headerBytes = Base64URL.decode(parts[0]), let header = try? JSONValue.parse(headerBytes),
@@ -81,7 +81,7 @@ extension JWTKeySet {
         if let start = try time("nbf"), now + options.leeway < start { throw JWTError("the token is not valid yet") }
         let issued = try time("iat")
         if let issued, now + options.leeway < issued { throw JWTError("the token was issued in the future") }
-        if let maximum = options.maximumAge {
+        if let maximum = options.maxAge {
             guard let issued else { throw JWTError("the claim iat is missing") }
             if now >= issued + maximum + options.leeway { throw JWTError("the token is too old") }
         }

@@ -37,10 +37,10 @@ package final class JWTKeySet: Sendable {
         }
     }
 
-    package static let maximumKeys = 64
-    package static let maximumTokenBytes = 16 << 10
+    package static let maxKeys = 64
+    package static let maxTokenBytes = 16 << 10
     static let minimumRSABits = 2048
-    private static let maximumReasons = 8
+    private static let maxReasons = 8
 
     let keys: [Key]
     /// Nil: every asymmetric algorithm that fits the key.
@@ -52,7 +52,7 @@ package final class JWTKeySet: Sendable {
         guard !keys.isEmpty else {
             throw JWTError("the key set has no usable key" + (skipped.map { " (\($0))" } ?? ""))
         }
-        guard keys.count <= Self.maximumKeys else { throw JWTError("more than \(Self.maximumKeys) keys") }
+        guard keys.count <= Self.maxKeys else { throw JWTError("more than \(Self.maxKeys) keys") }
         self.keys = keys
         self.skipped = skipped
         self.algorithms = algorithms
@@ -90,8 +90,8 @@ package final class JWTKeySet: Sendable {
                 add { () throws(JWTError) in try Self.key(pem: block) }
             }
         }
-        let more = reasons.count - Self.maximumReasons
-        let listed = reasons.prefix(Self.maximumReasons) + (more > 0 ? ["and \(more) more"] : [])
+        let more = reasons.count - Self.maxReasons
+        let listed = reasons.prefix(Self.maxReasons) + (more > 0 ? ["and \(more) more"] : [])
         try self.init(
             keys: keys, skipped: listed.isEmpty ? nil : listed.joined(separator: "; "), algorithms: algorithms)
     }

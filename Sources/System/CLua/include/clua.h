@@ -252,10 +252,6 @@ enum {
     MOONRAFT_TEXT_PEER,
     MOONRAFT_TEXT_SOURCE,
     MOONRAFT_TEXT_NAME,
-    MOONRAFT_TEXT_STAGE,
-    MOONRAFT_TEXT_ID,
-    MOONRAFT_TEXT_MESSAGE,
-    MOONRAFT_TEXT_BRANCH,
     MOONRAFT_TEXT_CREDENTIAL,
     MOONRAFT_TEXT_CREDENTIAL_USER,
     MOONRAFT_TEXTS,
@@ -267,16 +263,6 @@ enum {
     MOONRAFT_INT_LEASE,
     // The number plus one; 0 if it is not known.
     MOONRAFT_INT_LEASE_KEYS,
-    MOONRAFT_INT_CODE,
-    MOONRAFT_INT_TIME_MICROSECONDS,
-    MOONRAFT_INT_RESULT_REVISION,
-    MOONRAFT_INT_DELETED,
-    MOONRAFT_INT_TERM,
-    MOONRAFT_INT_INDEX,
-    MOONRAFT_INT_HOOKS,
-    MOONRAFT_INT_RAFT,
-    MOONRAFT_INT_TOTAL,
-    MOONRAFT_INT_ALLOWED,
     MOONRAFT_INT_WRITE,
     MOONRAFT_INT_PASSWORD,
     MOONRAFT_INT_TOKEN,
@@ -346,6 +332,14 @@ void moonraft_view_update_op(
 
 // The name of field `index` of the objects of a kind ("req", "op"), or NULL after the last one.
 const char *moonraft_object_field(const char *kind, int32_t index);
+
+// The fields that only `rec` has are declared by the host (RecordField.swift). Each has a slot in the view.
+enum { MOONRAFT_RECORD_FIELDS = 32 };
+enum { MOONRAFT_RECORD_INTEGER, MOONRAFT_RECORD_BOOLEAN, MOONRAFT_RECORD_MICROSECONDS, MOONRAFT_RECORD_TEXT };
+// Declare the slots in order from 0, before any VM exists. The name is copied. Returns 0 if there is no room.
+int moonraft_declare_record_field(int32_t slot, const char *name, int32_t type);
+void moonraft_view_set_record_integer(moonraft_view *view, int32_t slot, int64_t value);
+void moonraft_view_set_record_text(moonraft_view *view, int32_t slot, const uint8_t *bytes, size_t count);
 
 // Whether a Lua pattern matches somewhere in the text: 1 or 0. Returns -1 with a message if the pattern is
 // malformed or takes more than `steps`.

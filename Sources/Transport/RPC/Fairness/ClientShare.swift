@@ -3,60 +3,62 @@
 
 import NIOConcurrencyHelpers
 import NIOCore
+import Synchronization
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `UnauthenticatedMemory` guards the
-    // other properties.
+    // Unchecked: the event loop is the owner of `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
     let loop: ServerLoop
     /// Time that requests used after a wait. It is charged to the connection's next turn.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
-    private var bytes = 0
-    private var hasClosed = false
+    private let bytes = Mutex(0)
+    private let hasClosed = Atomic(false)
 
     init(_ loop: ServerLoop) { self.loop = loop }
 
     var isUnauthenticated: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 
     /// Whether the connection has ended. Any thread may read this.
-    package var isClosed: Bool { loop.unauthenticatedMemory.lock.withLock { hasClosed } }
+    package var isClosed: Bool { hasClosed.load(ordering: .relaxed) }
 
     /// Whether the connection holds less than its guaranteed minimum.
     var isBelowAssured: Bool {
-        loop.unauthenticatedMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerUnauthenticatedClient
+        bytes.withLock { $0 } < loop.configuration.assuredBytesPerUnauthenticatedClient
     }
 
     /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts towards the limit
     /// for unauthenticated clients.
     func trust() {
+        loop.assertOwner()
         isTrusted = true
         release(.max)
     }
 
-    func closed() { loop.unauthenticatedMemory.lock.withLock { hasClosed = true } }
+    func closed() { hasClosed.store(true, ordering: .relaxed) }
 
     /// Unauthenticated clients that have used up their memory must not keep a new client from logging in. So each
     /// connection has a small guaranteed minimum, and may exceed that by one item, such as a page.
     fileprivate func take(_ count: Int) -> Bool {
-        let (memory, limits) = (loop.unauthenticatedMemory, loop.configuration)
-        return memory.lock.withLock {
-            let fits =
-                bytes + count <= limits.maxBytesPerUnauthenticatedClient
-                && memory.bytes + count <= limits.maxUnauthenticatedBytes
-            guard fits || bytes < limits.assuredBytesPerUnauthenticatedClient else { return false }
-            bytes += count
-            memory.bytes += count
-            return true
+        let limits = loop.configuration
+        return bytes.withLock { own in
+            loop.unauthenticatedMemory.bytes.withLock { all in
+                let fits =
+                    own + count <= limits.maxBytesPerUnauthenticatedClient
+                    && all + count <= limits.maxUnauthenticatedBytes
+                guard fits || own < limits.assuredBytesPerUnauthenticatedClient else { return false }
+                own += count
+                all += count
+                return true
+            }
         }
     }
 
     fileprivate func release(_ count: Int) {
-        let memory = loop.unauthenticatedMemory
-        memory.lock.withLock {
-            let released = min(count, bytes)
-            bytes -= released
-            memory.bytes -= released
+        bytes.withLock { own in
+            let released = min(count, own)
+            own -= released
+            loop.unauthenticatedMemory.bytes.withLock { $0 -= released }
         }
     }
 }

@@ -199,7 +199,8 @@ final class ReadPacer: ChannelDuplexHandler {
 
     /// Processes the backlog as the channel processes a readable socket.
     private func takeTurn() {
-        (isWaiting, wantsInput) = (false, false)
+        isWaiting = false
+        wantsInput = false
         guard let context else { return }
         let channel = context.channel
         while var input = backlog.first {

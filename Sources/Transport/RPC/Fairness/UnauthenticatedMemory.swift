@@ -1,10 +1,8 @@
-import NIOConcurrencyHelpers
+import Synchronization
 
 /// The memory that all unauthenticated clients of a server hold together. Any thread may use it.
-final class UnauthenticatedMemory: @unchecked Sendable {
-    // Unchecked: `lock` guards `bytes`, and the counters of every `ClientShare`.
-    let lock = NIOLock()
-    var bytes = 0
+final class UnauthenticatedMemory: Sendable {
+    let bytes = Mutex(0)
 
-    var usedBytes: Int { lock.withLock { bytes } }
+    var usedBytes: Int { bytes.withLock { $0 } }
 }

@@ -92,7 +92,8 @@ final class HTTP1InputGuard: ChannelDuplexHandler, RemovableChannelHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
-        (hasInputEnded, isEndPending) = (true, true)
+        hasInputEnded = true
+        isEndPending = true
         inputEnded?()
         feedParser()
     }

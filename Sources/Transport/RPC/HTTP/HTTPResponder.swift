@@ -14,7 +14,9 @@ protocol HTTPResponseWriter: AnyObject {
     func upgrade(_ headers: [(String, String)]) -> WebSocket?
 }
 
-/// Responds to one HTTP request. Only its loop may use it. Other threads may hold a reference.
+/// Responds to one HTTP request.
+///
+/// Unchecked: its event loop is the owner. Other threads may hold a reference.
 ///
 /// Call `respond` once, or call `begin`, then `write` any number of times, then `end`. If the connection is gone, the
 /// methods do nothing.
@@ -64,6 +66,7 @@ package final class HTTPResponder: @unchecked Sendable {
     package func respond(
         _ status: Int, headers: [(String, String)] = [], body: [UInt8] = []
     ) {
+        loop.assertOwner()
         guard state == .waiting, let connection else { return }
         if !body.isEmpty, !connection.reserve(body.count) { return respond(429) }
         finishState()
@@ -76,6 +79,7 @@ package final class HTTPResponder: @unchecked Sendable {
 
     /// Begins a response of unknown length (chunked, or until close for HTTP/1.0).
     package func begin(_ status: Int, headers: [(String, String)] = []) {
+        loop.assertOwner()
         guard state == .waiting, let connection else { return }
         state = .streaming
         connection.send(makeHead(status, headers))
@@ -83,12 +87,14 @@ package final class HTTPResponder: @unchecked Sendable {
     }
 
     package func write(_ bytes: [UInt8]) {
+        loop.assertOwner()
         guard state == .streaming, let connection, !bytes.isEmpty, !isHead else { return }
         connection.send(ByteBuffer(bytes: bytes))
         connection.flush()
     }
 
     package func end() {
+        loop.assertOwner()
         guard state == .streaming, let connection else { return }
         finishState()
         connection.finish(keepsAlive: keepsAlive && version.minor >= 1)

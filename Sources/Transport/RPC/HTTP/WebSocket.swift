@@ -167,11 +167,16 @@ package final class WebSocket: ChannelInboundHandler {
 
     /// The connection has ended.
     func closed() {
-        (message, undecodedBytes, reserve) = (nil, 0, nil)
+        message = nil
+        undecodedBytes = 0
+        reserve = nil
         charge(0)
         isClosing = true
         let onClose = onClose
-        (self.onClose, onMessage, onWritable, onDrain) = (nil, nil, nil, nil)
+        self.onClose = nil
+        onMessage = nil
+        onWritable = nil
+        onDrain = nil
         onClose?()
     }
 

@@ -60,13 +60,22 @@ struct FieldRules {
         let (header, kind, isValid): (PseudoHeaders, Kind, Bool)
         switch name.count {
         case 5 where name.equals(":path"):
-            (header, kind, isValid) = (.path, .path, value.count > 0 && Self.isValue(value))
+            header = .path
+            kind = .path
+            isValid = value.count > 0 && Self.isValue(value)
         case 7 where name.equals(":method"):
             isConnect = value.equals("CONNECT")
-            (header, kind, isValid) = (.method, .method, nghttp2_check_method(value.baseAddress, value.count) != 0)
+            header = .method
+            kind = .method
+            isValid = nghttp2_check_method(value.baseAddress, value.count) != 0
         case 7 where name.equals(":scheme"):
-            (header, kind, isValid) = (.scheme, .done, value.count > 0 && Self.isValue(value))
-        case 10 where name.equals(":authority"): (header, kind, isValid) = (.authority, .authority, Self.isValue(value))
+            header = .scheme
+            kind = .done
+            isValid = value.count > 0 && Self.isValue(value)
+        case 10 where name.equals(":authority"):
+            header = .authority
+            kind = .authority
+            isValid = Self.isValue(value)
         default: return nil
         }
         guard isValid, !hasRegularField, !seen.contains(header) else { return nil }

@@ -3,7 +3,7 @@
 enum FlowControl {
     /// The window of the connection, and of each stream until SETTINGS changes it.
     static var initialWindow: Int { 65_535 }
-    static var maximumWindow: Int { Int(Int32.max) }
+    static var maxWindow: Int { Int(Int32.max) }
 }
 
 /// How much of a window the peer has used. The window opens when messages are taken, not when bytes arrive.

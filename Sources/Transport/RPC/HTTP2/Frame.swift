@@ -30,7 +30,7 @@ struct FrameHeader {
 
     static var size: Int { 9 }
     /// The longest payload that every peer accepts. The server neither advertises nor sends longer ones.
-    static var maximumLength: Int { 16_384 }
+    static var maxLength: Int { 16_384 }
 
     let kind: Kind
     let flags: Flags

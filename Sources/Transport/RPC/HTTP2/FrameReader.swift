@@ -129,7 +129,7 @@ struct FrameReader {
     @inline(__always)
     private static func frameSize(_ bytes: UnsafeRawBufferPointer) throws(Violation) -> Int {
         let length = FrameHeader(bytes).length
-        guard length <= FrameHeader.maximumLength else { throw .malformed("frame too long", .frameSizeError) }
+        guard length <= FrameHeader.maxLength else { throw .malformed("frame too long", .frameSizeError) }
         return FrameHeader.size + length
     }
 
@@ -200,7 +200,8 @@ struct FrameReader {
             guard isRightStream else { throw .malformed("frame on the wrong stream") }
             guard isRightLength else { throw .malformed("frame of the wrong length", .frameSizeError) }
         }
-        let (isForConnection, length) = (header.stream == 0, payload.count)
+        let isForConnection = header.stream == 0
+        let length = payload.count
         switch header.kind {
         case .priority:
             try require(stream: !isForConnection, length: length == 5)

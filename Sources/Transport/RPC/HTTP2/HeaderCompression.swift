@@ -81,7 +81,8 @@ final class HeaderEncoder {
     /// The peer has changed the size of its table.
     func resize(to bytes: Int) {
         nghttp2_hd_deflate_change_table_size(deflater, bytes)
-        (head, trailers) = (nil, nil)
+        head = nil
+        trailers = nil
     }
 
     @inline(__always)
@@ -118,7 +119,10 @@ final class HeaderEncoder {
                 length = nghttp2_hd_deflate_hd(deflater, block.baseAddress, bound, fields, count)
                 precondition(length >= 0, "HPACK encoder: error \(length) with \(bound) bytes of room")
                 // A field that adds an entry or changes the table's size takes more than one byte.
-                if length != count { (head, trailers) = (nil, nil) }
+                if length != count {
+                    head = nil
+                    trailers = nil
+                }
             }
         }
     }
@@ -138,14 +142,16 @@ final class HeaderEncoder {
     /// One HEADERS frame, and as many CONTINUATION frames as the block needs.
     private static func write(_ block: [UInt8], stream: Int32, ends: Bool, _ out: inout ByteBuffer) {
         var rest = block[...]
-        var (kind, flags): (FrameHeader.Kind, FrameHeader.Flags) = (.headers, ends ? .endStream : [])
+        var kind = FrameHeader.Kind.headers
+        var flags: FrameHeader.Flags = ends ? .endStream : []
         repeat {
-            let fragment = rest.prefix(FrameHeader.maximumLength)
+            let fragment = rest.prefix(FrameHeader.maxLength)
             rest = rest.dropFirst(fragment.count)
             if rest.isEmpty { flags.insert(.endHeaders) }
             out.write(FrameHeader(kind, flags, stream: stream, length: fragment.count))
             out.writeBytes(fragment)
-            (kind, flags) = (.continuation, [])
+            kind = .continuation
+            flags = []
         } while !rest.isEmpty
     }
 }

@@ -3,7 +3,9 @@ import NIOCore
 /// A client that has connected and sent no request yet.
 ///
 /// A transport below HTTP, such as TLS, reports here who the client is, or why it ends the connection. So this module
-/// needs to know nothing of TLS. Only the event loop of the connection may use it.
+/// needs to know nothing of TLS.
+///
+/// Unchecked: the event loop of the connection is the owner.
 package final class AcceptedClient: @unchecked Sendable {
     package private(set) var peer: PeerAddress
     private(set) var isRejected = false
@@ -21,12 +23,16 @@ package final class AcceptedClient: @unchecked Sendable {
     }
 
     /// The transport has verified the client's certificate, which holds this common name.
-    package func verified(certificateName: String) { peer.certificateName = certificateName }
+    package func verified(certificateName: String) {
+        loop.assertOwner()
+        peer.certificateName = certificateName
+    }
 
     func markAsAdminSocket() { peer.isAdminSocket = true }
 
     /// The connection ends without a request. The first reason is counted and reported.
     package func refused(_ reason: ConnectionRefusal, _ text: String) {
+        loop.assertOwner()
         if isRejected { return }
         isRejected = true
         loop.refused(reason, peer, text)

@@ -78,7 +78,8 @@ package struct CallDurations: Sendable {
 
     /// The histogram with the buckets of gRPC's library, for all statuses.
     package func decimal(_ method: MethodID) -> Histogram {
-        let (failed, succeeded) = (row(method, isOK: false), row(method, isOK: true))
+        let failed = row(method, isOK: false)
+        let succeeded = row(method, isOK: true)
         let sum = failed[Self.rowWidth - 1] &+ succeeded[Self.rowWidth - 1]
         var result = Histogram(bounds: [], counts: [0], sumSeconds: Double(sum) / 1e9)
         for cell in 0..<Self.rowWidth - 1 {

@@ -29,14 +29,14 @@ package final class RPCServer: Sendable {
     private let listeners = NIOLockedValueBox<[any Channel]>([])
     /// The index of each event loop.
     private let indexes: [ObjectIdentifier: Int]
-    let services: [ServicesBox]
+    let services: [NIOLoopBoundBox<ActiveServices?>]
     private let openConnections = NIOLockedValueBox(0)
     private let maxConnections: Int
 
-    /// The services of one loop until the server closes. Used only on that loop.
-    final class ServicesBox: @unchecked Sendable {
-        var sessions: ServerConnection.Shared?
-        var http: HTTPRequestHandler?
+    /// The services of one loop until the server closes.
+    struct ActiveServices {
+        let sessions: ServerConnection.Shared
+        let http: HTTPRequestHandler?
     }
 
     /// Runs `makeServices` on every loop and waits for it. Do not call it on a loop.
@@ -48,19 +48,18 @@ package final class RPCServer: Sendable {
         self.configuration = configuration
         maxConnections = configuration.maxConnections ?? Self.descriptorLimit()
         var loops: [ServerLoop] = []
-        var boxes: [ServicesBox] = []
+        var boxes: [NIOLoopBoundBox<ActiveServices?>] = []
         var indexes: [ObjectIdentifier: Int] = [:]
         let unauthenticatedMemory = UnauthenticatedMemory()
         for (index, eventLoop) in group.makeIterator().enumerated() {
             let loop = ServerLoop(
                 eventLoop: eventLoop, index: index, configuration: configuration,
                 unauthenticatedMemory: unauthenticatedMemory)
-            let box = ServicesBox()
+            let box = NIOLoopBoundBox<ActiveServices?>.makeEmptyBox(eventLoop: eventLoop)
             try eventLoop.submit {
                 let services = makeServices(loop)
                 loop.countMethods(services.routes.methodCount)
-                box.sessions = .init(routes: services.routes)
-                box.http = services.http
+                box.value = ActiveServices(sessions: .init(routes: services.routes), http: services.http)
             }.wait()
             loops.append(loop)
             boxes.append(box)
@@ -127,8 +126,7 @@ package final class RPCServer: Sendable {
         for (loop, box) in zip(loops, services) {
             try loop.eventLoop.submit {
                 loop.closeAll()
-                box.sessions = nil
-                box.http = nil
+                box.value = nil
             }.wait()
         }
     }
@@ -210,7 +208,7 @@ package final class RPCServer: Sendable {
             openConnections.withLockedValue { $0 -= 1 }
         }
         // Without services, the server has been closed.
-        guard let sessions = services[index].sessions else { throw ConnectionRefused() }
+        guard let services = services[index].value else { throw ConnectionRefused() }
         let pipeline = channel.pipeline.syncOperations
         let client = AcceptedClient(channel, loops[index], isSecure: transport != nil)
         let meter = ReadPacer.Meter(client.share)
@@ -220,7 +218,7 @@ package final class RPCServer: Sendable {
             try pipeline.addHandler(ReadPacer(meter, isAtSocket: false))
         }
         try pipeline.addHandler(
-            ProtocolSniffer(loop: loops[index], sessions: sessions, http: services[index].http, client: client))
+            ProtocolSniffer(loop: loops[index], sessions: services.sessions, http: services.http, client: client))
     }
 
     /// The limit on open files, minus the 150 that etcd reserves for the process itself (embed/etcd.go).

@@ -152,7 +152,7 @@ package struct RPCServerConfiguration: Sendable {
     ) {
         maxReceiveMessageBytes = requestBytes + MessageLimits.overheadBytes
         maxHTTPBodyBytes = maxReceiveMessageBytes + maxReceiveMessageBytes / 3 + (64 << 10)
-        maxConcurrentStreams = limits.maximumConcurrentStreams
+        maxConcurrentStreams = limits.maxConcurrentStreams
         initialWindowBytes = limits.streamWindowBytes
         connectionWindowBytes = limits.connectionWindowBytes
         maxHeaderListBytes = limits.headerListBytes

@@ -59,8 +59,12 @@ package final class RouteTable {
             method = route.method
             path = Array(route.path.utf8)
             switch route.kind {
-            case .unary(let handler): (unary, stream) = (handler, nil)
-            case .stream(let make): (unary, stream) = (nil, make)
+            case .unary(let handler):
+                unary = handler
+                stream = nil
+            case .stream(let make):
+                unary = nil
+                stream = make
             }
         }
     }

@@ -51,6 +51,7 @@ extension ServerCall {
     /// Ends the call. Queued messages go out first. Without any, the response is trailers-only. Trailer names must be
     /// lower case.
     package func finish(_ status: RPCStatus, trailers: [(String, String)] = []) {
+        loop.assertOwner()
         guard isOpen else { return }
         if partialResponse != nil { return abandonResponse(status) }
         self.status = status
@@ -62,6 +63,7 @@ extension ServerCall {
 
     /// Ends the stream at once without a status, and drops the queue.
     package func reset(_ code: HTTP2ErrorCode = .cancel) {
+        loop.assertOwner()
         guard connection != nil || transport != nil else { return }
         if status == .ok { status = RPCStatus(.cancelled, "stream reset by the server") }
         if isOpen { noteDuration(status.code) }
@@ -73,6 +75,7 @@ extension ServerCall {
 
     /// Adds trailing metadata to the response, whatever its status will be. Names must be lower case.
     package func addTrailers(_ more: [(String, String)]) {
+        loop.assertOwner()
         guard isOpen else { return }
         // Clients reject headers with line breaks, and a call that has succeeded must not fail.
         trailers += more.map { ($0, String(decoding: Percent.encode($1), as: UTF8.self)) }
@@ -82,6 +85,7 @@ extension ServerCall {
     package func dropTrailers() { if !trailers.isEmpty { trailers = [] } }
 
     func canSend(_ size: Int) -> Bool {
+        loop.assertOwner()
         guard isOpen, entry != nil else { return false }
         loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)

@@ -88,7 +88,8 @@ extension ServerCall: FlushedConnection {
         }
         guard output.count == 0, let transport else { return }
         if case .sendTrailers = state.drained() {} else if !state.phase.hasEnded { return }
-        let (status, trailers) = (self.status, self.trailers)
+        let status = self.status
+        let trailers = status.trailers + self.trailers
         closed()
         transport.finish(status, trailers: trailers)
     }

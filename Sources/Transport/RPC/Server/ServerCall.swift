@@ -2,8 +2,7 @@ import NIOCore
 
 /// One call: one HTTP/2 stream of one connection.
 ///
-/// Only its event loop may use it. Other threads may hold a reference and pass it back with a result (`LoopOutbox`),
-/// which is why it is marked Sendable.
+/// Unchecked: its event loop is the owner. Other threads may hold a reference and pass it back with a result (`LoopOutbox`).
 ///
 /// Every method may be called at any time on the loop. Once `isOpen` is false they do nothing, so a late result needs
 /// no check. `CallState` decides what each event means. This class keeps the bytes and talks to the connection.

@@ -36,7 +36,7 @@ extension ServerConnection {
         guard peerStreamWindow > windowBefore else { return }
         try peerGuard.visits(streams: streams.count, now: loop.now)
         for call in streams.all {
-            guard window(of: call) <= FlowControl.maximumWindow else { throw Self.windowOverflow }
+            guard window(of: call) <= FlowControl.maxWindow else { throw Self.windowOverflow }
             if call.output.count > 0 { wake(call) }
         }
     }
@@ -47,10 +47,10 @@ extension ServerConnection {
         case .enablePush:
             guard value <= 1 else { throw .malformed("invalid SETTINGS_ENABLE_PUSH") }
         case .initialWindowSize:
-            guard value <= FlowControl.maximumWindow else { throw Self.windowOverflow }
+            guard value <= FlowControl.maxWindow else { throw Self.windowOverflow }
             peerStreamWindow = value
         case .maxFrameSize:
-            guard (FrameHeader.maximumLength..<1 << 24).contains(value) else {
+            guard (FrameHeader.maxLength..<1 << 24).contains(value) else {
                 throw .malformed("invalid SETTINGS_MAX_FRAME_SIZE")
             }
         // The server opens no streams, and the limit on headers is only advisory.
@@ -72,12 +72,12 @@ extension ServerConnection {
         try peerGuard.controlFrame(now: loop.now)
         if stream == 0 {
             sendWindow += increment
-            guard sendWindow <= FlowControl.maximumWindow else { throw Self.windowOverflow }
+            guard sendWindow <= FlowControl.maxWindow else { throw Self.windowOverflow }
             return
         }
         guard let call = try call(of: stream) else { return }
         call.stream.credit += increment
-        guard window(of: call) <= FlowControl.maximumWindow else { return try streamError(call, .flowControlError) }
+        guard window(of: call) <= FlowControl.maxWindow else { return try streamError(call, .flowControlError) }
         if call.output.count > 0 { wake(call) }
     }
 

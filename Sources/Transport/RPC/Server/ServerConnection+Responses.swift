@@ -135,7 +135,7 @@ extension ServerConnection {
     @inline(__always)
     private func writeBody(_ call: ServerCall, _ out: inout ByteBuffer) -> Bool {
         let stream = call.stream.id
-        let length = min(call.output.count, FrameHeader.maximumLength, sendWindow, window(of: call))
+        let length = min(call.output.count, FrameHeader.maxLength, sendWindow, window(of: call))
         if length > 0 {
             out.write(FrameHeader(.data, stream: stream, length: length))
             call.output.drain(length, into: &out)
@@ -188,7 +188,7 @@ extension HeaderList {
         }
         add("grpc-status", String(status.code.rawValue))
         if !status.message.isEmpty { add("grpc-message", Percent.encode(status.message)) }
-        for (name, value) in trailers {
+        for (name, value) in status.trailers + trailers {
             if name.hasSuffix("-bin") {
                 add(name, Base64.encode(Array(value.utf8), isPadded: false))
             } else {

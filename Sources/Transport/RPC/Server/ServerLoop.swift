@@ -3,7 +3,7 @@ import NIOCore
 /// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
 /// each turn, when connections write their output.
 ///
-/// Only `eventLoop` may use it. It is marked Sendable so that closures can carry it to that loop.
+/// Unchecked: `eventLoop` is the owner. Other threads hold a reference to send work there.
 package final class ServerLoop: @unchecked Sendable {
     package let eventLoop: any EventLoop
     /// The loop's position in its group, from 0.
@@ -26,7 +26,10 @@ package final class ServerLoop: @unchecked Sendable {
         /// How many outages have begun. Each one drains the open connections, however short it is.
         var outages: UInt64
 
-        package init(isAvailable: Bool, outages: UInt64) { (self.isAvailable, self.outages) = (isAvailable, outages) }
+        package init(isAvailable: Bool, outages: UInt64) {
+            self.isAvailable = isAvailable
+            self.outages = outages
+        }
     }
 
     /// Nil if the services are always available. Released with the services.
@@ -68,6 +71,9 @@ package final class ServerLoop: @unchecked Sendable {
     }
 
     /// Makes room for the counters of methods 0 to `methodCount` − 1.
+    /// Stops a debug build on any other thread.
+    @inline(__always) package func assertOwner() { eventLoop.assertInEventLoop() }
+
     func countMethods(_ methodCount: Int) {
         statistics = ServerStatistics(methodCount: methodCount)
     }
@@ -94,6 +100,7 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Runs `body`, which may send on many calls, and flushes each connection once afterwards.
     package func batch(_ body: () -> Void) {
+        assertOwner()
         eventLoop.preconditionInEventLoop()
         // The last read of a socket may be long ago.
         if batchDepth == 0 { now = .now() }
@@ -105,6 +112,7 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Requests a call of ``turnEnded``.
     package func gathered() {
+        assertOwner()
         if hasGathered { return }
         hasGathered = true
         scheduleEnd()
@@ -112,6 +120,7 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Requests a flush of a connection at the end of the turn.
     func markDirty(_ connection: any FlushedConnection) {
+        assertOwner()
         dirty.append(connection)
         scheduleEnd()
     }
@@ -155,6 +164,7 @@ package final class ServerLoop: @unchecked Sendable {
     // MARK: Deadlines
 
     func arm(_ entry: DeadlineEntry, at deadline: NIODeadline) {
+        assertOwner()
         wheel.arm(entry, at: deadline)
         scheduleSweep(notAfter: deadline)
     }
@@ -248,6 +258,7 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Counts and reports a connection that was refused, or ended because it exceeded a limit.
     func refused(_ reason: ConnectionRefusal, _ peer: PeerAddress, _ text: String = "") {
+        assertOwner()
         statistics.rejections[reason.rawValue] &+= 1
         configuration.connectionRefused?(RefusedConnection(reason: reason, peer: peer, message: text))
     }

@@ -35,7 +35,10 @@ package struct KubernetesObject: Equatable, Sendable, CustomStringConvertible {
 
     private init?(_ head: Moonraftpb_KubernetesHead, _ metadata: Moonraftpb_KubernetesMetadata) {
         if head.kind.isEmpty { return nil }
-        (apiVersion, kind, namespace, name) = (head.apiVersion, head.kind, metadata.namespace, metadata.name)
+        apiVersion = head.apiVersion
+        kind = head.kind
+        namespace = metadata.namespace
+        name = metadata.name
     }
 
     /// `Pod default/web`, or `Node a`.

@@ -4,13 +4,13 @@ import MoonraftReplica
 
 /// Allows a burst of events on one topic. After that it allows one line a minute: the newest event, with the number of
 /// events it stands for. After a minute without events the topic may burst again.
-struct LogRateLimit {
+struct LogEventBudget {
     /// Lines on one topic in a period.
     static let linesPerPeriod = 10
     /// Length of a period in nanoseconds.
     static let period: UInt64 = 60_000_000_000
     /// The maximum number of topics counted separately. Further ones share one count for their kind.
-    static let maximumTopics = 1_000
+    static let maxTopics = 1_000
 
     /// The newest of several omitted events.
     struct Summary {
@@ -44,9 +44,9 @@ struct LogRateLimit {
     /// - Parameter hasRoom: false omits the event in any case.
     mutating func decide(_ event: NodeLogEvent, now: UInt64, hasRoom: Bool = true) -> Decision {
         var topic = event.topic
-        if topics.count >= Self.maximumTopics, topics[topic] == nil {
+        if topics.count >= Self.maxTopics, topics[topic] == nil {
             topics = topics.filter { !$0.value.isOver(at: now) }
-            if topics.count >= Self.maximumTopics { topic.subject = 0 }
+            if topics.count >= Self.maxTopics { topic.subject = 0 }
         }
         var usage = topics[topic] ?? Usage(periodEnd: now &+ Self.period)
         if usage.isOver(at: now) { usage = Usage(periodEnd: now &+ Self.period) }

@@ -1,0 +1,31 @@
+// The leader raises the cluster's feature level (StateMachine/FeatureLevel.swift) once all members can follow.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension Replica {
+    /// Whether a command that needs this level may enter the log now. It may directly follow the entry that raises the level.
+    func mayUse(_ level: FeatureLevel) -> Bool { level <= max(machine.featureLevel, proposedFeatureLevel) }
+
+    /// The highest level that every member supports and permits. A member that is not connected permits none, because
+    /// somebody may be taking it back to an earlier release.
+    var commonFeatureLevel: FeatureLevel {
+        let levels = machine.members.map { member -> FeatureLevel in
+            if member.id == raft.id { return peerInfo.permittedFeatureLevel }
+            if let level = participation.permittedFeatureLevel(ofRival: member.id) { return level }
+            return isConnected(member.id)
+                ? participation.info(of: member.id)?.permittedFeatureLevel ?? .oldest : .oldest
+        }
+        return levels.min() ?? .oldest
+    }
+
+    /// Runs at each tick of a leader.
+    func raiseFeatureLevel(_ now: UInt64) {
+        // A member that is being added has not said yet what it supports.
+        guard !mayUse(.newest), !raft.hasUnappliedChange else { return }
+        let level = commonFeatureLevel
+        guard !mayUse(level) else { return }
+        let before = exchange(&proposedFeatureLevel, with: level)
+        if !proposeOwn([Command.raiseFeatureLevel(to: level)], now: now) { proposedFeatureLevel = before }
+    }
+}

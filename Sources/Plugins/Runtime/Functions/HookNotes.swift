@@ -1,0 +1,35 @@
+/// What one call of a hook has done besides returning. The host functions fill it, and it is cleared before the next call.
+package struct HookNotes {
+    static let maxKeyBytesSet = 16 << 20
+
+    /// From `req:warn`, `req:annotate` and `req:require`.
+    package var warnings: [String] = []
+    package var annotations: [(name: String, value: String)] = []
+    var requirements: [HookRequirement] = []
+    /// The writes that the hook has added.
+    var added: [PluginOp] = []
+    /// Whether the hook has read the store.
+    var hasRead = false
+    /// Whether it has read metadata of the call. Its result is then valid only for this call.
+    var hasReadMetadata = false
+    /// Secret values that it has read from the store.
+    var secretsRead = SecretsRead()
+    /// Bytes of the keys that its setters have passed. The view keeps each of them until the request ends, even if the next
+    /// call replaces it.
+    var keyBytesSet = 0
+    /// Why a function has failed the hook, in words that the client may see.
+    var refusal: String?
+
+    /// Most hooks note nothing, so this releases only what is there.
+    mutating func clear() {
+        keyBytesSet = 0
+        hasRead = false
+        hasReadMetadata = false
+        if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
+        if !warnings.isEmpty { warnings.removeAll() }
+        if !annotations.isEmpty { annotations.removeAll() }
+        if !requirements.isEmpty { requirements.removeAll() }
+        if !added.isEmpty { added.removeAll() }
+        if refusal != nil { refusal = nil }
+    }
+}

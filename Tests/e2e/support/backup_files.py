@@ -1,0 +1,18 @@
+"""Scheduled backups and their files."""
+
+import json
+from pathlib import Path
+
+from harness import SERVER_BINARY, run
+
+
+def flags(directory, keep=3, interval="1s", *others):
+    return ["--backup.folder", str(directory), "--backup.interval", interval, "--backup.keep", str(keep), *others]
+
+
+def backups(directory):
+    return sorted(Path(directory).glob("moonraft-*.db"))
+
+
+def revision(file):
+    return json.loads(run([SERVER_BINARY, "snapshot", "status", str(file), "-w", "json"]).stdout)["revision"]

@@ -1,0 +1,121 @@
+#!/usr/bin/env python3
+"""Checks the rules of CONTRIBUTING.md that neither the compiler nor the formatter knows. It relies on formatted code."""
+import pathlib
+import re
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+# Lines of code, without comments and empty lines.
+MAX_FILE_LINES = 450
+MAX_TYPE_LINES = 400
+MAX_FUNCTION_LINES = 80
+# A function that is one `switch` is a table, which reads well at any length. Each of its cases has the limit instead.
+MAX_CASE_LINES = 30
+
+# The files that may read or write protobuf with field numbers, and why. All others use the generated messages.
+HAND_WRITTEN_PROTOBUF = {
+    "every request or response of its kind passes here": """
+        Core/KVCodec/ Core/MVCC/ ApplyKV ApplyTxn ApplyLease TxnReader RequestCheck Caller Command Command+Builders Decoding
+        NumberFields Lease StoredState Additions/ Requirements/ API/Messages/ API/Watches/ API/Reads/ RequestOps
+        RequestOps+Transactions AuditTrail+Effects KeepAliveStream LeaseService ProcedureService PolicyStoreView
+        RequirementFunctions""",
+    "every record of a database passes here, without a copy": """
+        ImportStep ImportTarget SourceChanges RangeStreamCall SnapshotWorker""",
+    "it must decode the client's bytes exactly as a real write does": "DryRunCall",
+    "members compare a hash of these bytes": "StateHash UsersAndRoles AuthState+Storage",
+    "the simulator must not share a codec with the code that it checks": "Simulation/",
+}
+FIELD_NUMBERS = re.compile(r"ProtoReader\(|readFields\(|NumberFields\(|\.(u?int64|data|message|nested)\(\d+,")
+OWNER_ASSERTION = re.compile(r"assertInEventLoop\(|assertOwner\(|assertCurrent\(")
+TUPLE_ASSIGNMENT = re.compile(r"(^|[{:] |in |let |var )\s*\([\w$.?\[\]]+(, [\w$.?\[\]]+)+\) = \((?!\))[^()]*, ", re.M)
+DECLARATION = re.compile(r"^( *)(?:@\w+(?:\([^)]*\))? |[a-z]+ )*?(func|init|struct|class|enum|actor|extension)\b[?(< ]")
+
+
+def code(lines):
+    return [line for line in lines if line.strip() and not line.lstrip().startswith("//")]
+
+
+def bodies(lines):
+    """Kind, line number and the lines of each declaration whose body has lines of its own."""
+    for start, line in enumerate(lines):
+        match = DECLARATION.match(line)
+        if not match:
+            continue
+        indent = match[1]
+        for end in range(start + 1, len(lines)):
+            if lines[end].strip() and not lines[end].startswith(indent + " ") and not lines[end].startswith(
+                    (indent + ")", indent + "{", "#")):
+                if lines[end] == indent + "}":
+                    opening = next(i for i in range(start, end + 1) if lines[i].endswith("{") or i == end)
+                    yield match[2], start + 1, code(lines[opening + 1:end])
+                break
+
+
+def check_sizes(path, text):
+    lines = re.sub(r'(?s)""".*?"""', lambda literal: '""' + "\n" * literal[0].count("\n"), text).split("\n")
+    if len(code(lines)) > MAX_FILE_LINES:
+        yield 1, "a file has at most %d lines of code" % MAX_FILE_LINES
+    for kind, number, body in bodies(lines):
+        if kind not in ("func", "init"):
+            if len(body) > MAX_TYPE_LINES:
+                yield number, "a type or extension has at most %d lines of code, not %d" % (MAX_TYPE_LINES, len(body))
+        elif len(body) > MAX_FUNCTION_LINES and not is_table(body):
+            yield number, "a function has at most %d lines of code, not %d" % (MAX_FUNCTION_LINES, len(body))
+
+
+def is_table(body):
+    indent = body[0][:len(body[0]) - len(body[0].lstrip())]
+    cases = [i for i, line in enumerate(body) if line.startswith((indent + "case ", indent + "default:"))]
+    edges = [0, *cases, len(body)]
+    return len(cases) > 1 and all(end - start <= MAX_CASE_LINES for start, end in zip(edges, edges[1:]))
+
+
+def line_of(match):
+    return match.string.count("\n", 0, match.end()) + 1
+
+
+def check_unchecked_marks(path, text):
+    marks = list(re.finditer(r"^ *[^/\n]*@unchecked Sendable", text, re.M))
+    # A type's methods can be in its extensions.
+    family = "".join(other.read_text() for other in path.parent.glob(path.stem.split("+")[0] + "*.swift"))
+    if len(marks) > text.count("Unchecked:"):
+        yield line_of(marks[0]), 'each `@unchecked Sendable` needs a comment "Unchecked: …" that names the owner'
+    elif marks and "Unchecked: guarded by" not in text and not OWNER_ASSERTION.search(family):
+        yield line_of(marks[0]), "assert the owner of an `@unchecked Sendable` type, for example with a `ThreadOwner`"
+
+
+def check_protobuf(path, text):
+    places = " ".join(HAND_WRITTEN_PROTOBUF.values()).split()
+    if any(place in str(path) if place.endswith("/") else place == path.stem for place in places):
+        return
+    if match := FIELD_NUMBERS.search(text):
+        yield line_of(match), "use a generated message from proto/ instead of field numbers"
+
+
+def check_words(path, text):
+    for match in re.finditer(r"^[^/\n]*\b(?:let|var|func) ((?:maximum|most|longest)[A-Z]\w*)", text, re.M):
+        yield line_of(match), "the name of a limit begins with `max`, unlike " + match[1]
+    for match in TUPLE_ASSIGNMENT.finditer(text):
+        yield line_of(match), "write one assignment on each line"
+    if path.name != "ErrorReason+Etcd.swift":
+        for match in re.finditer(r'(==|!=|contains\(|hasPrefix\(|hasSuffix\() ?"(etcdserver: |moonraft: |plugin ")', text):
+            yield line_of(match), "compare an `ErrorReason`, not the message of an error"
+
+
+def faults():
+    for path in sorted((ROOT / "Sources").rglob("*.swift")):
+        if path.name.endswith(".pb.swift"):
+            continue
+        text = path.read_text()
+        for check in (check_sizes, check_unchecked_marks, check_protobuf, check_words):
+            for number, fault in check(path, text):
+                yield path, number, fault
+    for path in sorted((ROOT / "Tests").rglob("*.py")):
+        for match in re.finditer(r"^(from|import) test_", path.read_text(), re.M):
+            yield path, line_of(match), "move what tests share to Tests/e2e/support"
+
+
+found = list(faults())
+for path, number, fault in found:
+    print("%s:%d: %s" % (path.relative_to(ROOT), number, fault))
+sys.exit(bool(found))

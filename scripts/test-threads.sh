@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Runs the tests of the modules that start threads, and a torture run, under ThreadSanitizer. Any report fails.
+#
+#   test-threads.sh [SECONDS]   the length of the torture run
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+build=(--sanitize=thread --scratch-path .build-tsan -debug-info-format none)
+reports="$PWD/.build-tsan/reports"
+swift build --build-tests "${build[@]}"
+rm -rf "$reports"
+mkdir "$reports"
+
+# Members are killed at random, so their exit codes say nothing. Each process writes its reports to a file.
+export TSAN_OPTIONS="log_path=$reports/report suppressions=$PWD/Tests/tsan-suppressions.txt"
+status=0
+swift test --skip-build "${build[@]}" --no-parallel \
+    --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1
+MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
+
+if compgen -G "$reports/report.*" >/dev/null; then
+    cat "$reports"/report.* | swift demangle --simplified
+    status=1
+fi
+exit $status

@@ -1,0 +1,57 @@
+#!/usr/bin/env python3
+"""Runs a test command, and ends it if it prints nothing for too long. Then it names the Swift tests that have not ended.
+
+The time limits of the test frameworks are not enough. Swift Testing can only cancel a task, which a blocked thread ignores,
+and pytest's timer fires once, so a teardown can hang after it. A runner prints something whenever a test ends, so this
+limit holds for every test.
+
+    scripts/watch-tests.py COMMAND...      TEST_SILENCE_SECONDS changes the limit
+"""
+import os
+import re
+import select
+import signal
+import subprocess
+import sys
+
+MAX_SILENCE_SECONDS = float(os.environ.get("TEST_SILENCE_SECONDS", 600))
+SWIFT_EVENT = re.compile(r"Test (?!run |case )(.+?) (started\.$|(?:with \d+ test cases? )?(?:passed|failed) after)")
+
+
+def unfinished(output):
+    """The Swift tests that have started more often than they have ended. Suites may use the same name."""
+    running = {}
+    for line in output.decode(errors="replace").splitlines():
+        if match := SWIFT_EVENT.search(line):
+            running[match[1]] = running.get(match[1], 0) + (1 if match[2] == "started." else -1)
+    return sorted(name for name, count in running.items() if count > 0)
+
+
+def main():
+    # In a process group of its own, so that the servers of a hanging test end with it.
+    tests = subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
+                             env={**os.environ, "PYTHONUNBUFFERED": "1"})
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda number, _: os.killpg(tests.pid, number))
+    output = bytearray()
+    silence = 0
+    while silence < MAX_SILENCE_SECONDS:
+        if not select.select([tests.stdout], [], [], 1)[0]:
+            # An orphan of a test may keep the pipe open.
+            if tests.poll() is not None:
+                return tests.returncode
+            silence += 1
+            continue
+        chunk = os.read(tests.stdout.fileno(), 65536)
+        if not chunk:
+            return tests.wait()
+        silence = 0
+        output += chunk
+        sys.stdout.buffer.write(chunk)
+        sys.stdout.flush()
+    os.killpg(tests.pid, signal.SIGKILL)
+    print("\nno test has ended for %d s" % MAX_SILENCE_SECONDS, *unfinished(output), sep="\n  still running: ")
+    return 1
+
+
+sys.exit(main())
