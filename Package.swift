@@ -80,11 +80,20 @@ let package = Package(
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
             path: "Sources/Support/Cryptography"),
         .target(name: "MoonraftLogging", dependencies: ["MoonraftText", logging], path: "Sources/Support/Logging"),
-        .target(name: "MoonraftMetrics", path: "Sources/Support/Metrics"),
+        .target(
+            name: "MoonraftMetrics",
+            dependencies: ["MoonraftBase"],
+            path: "Sources/Support/Metrics"),
         .target(
             name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
-        .target(name: "MoonraftTOML", dependencies: ["MoonraftText"], path: "Sources/Support/TOML"),
-        .target(name: "MoonraftText", path: "Sources/Support/Text", swiftSettings: hotPathSettings),
+        .target(
+            name: "MoonraftTOML",
+            dependencies: ["MoonraftBase", "MoonraftText"],
+            path: "Sources/Support/TOML"),
+        .target(
+            name: "MoonraftText",
+            dependencies: ["MoonraftBase"],
+            path: "Sources/Support/Text", swiftSettings: hotPathSettings),
 
         // Core: synchronous and deterministic, so the simulator runs it unchanged.
         .target(
@@ -97,21 +106,23 @@ let package = Package(
             path: "Sources/Core/MVCC",
             swiftSettings: hotPathSettings),
         .target(
-            name: "MoonraftRaftCore", dependencies: [deque], path: "Sources/Core/RaftCore",
+            name: "MoonraftRaftCore",
+            dependencies: ["MoonraftBase", deque],
+            path: "Sources/Core/RaftCore",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftReplica",
             dependencies: [
-                "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
+                "MoonraftBase", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftRaftCore", "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
             ],
             path: "Sources/Core/Replica",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStateMachine",
             dependencies: [
-                "CMoonraftSupport", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftWire", deque, heap,
-                protobuf,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftWire", deque, heap, protobuf,
             ],
             path: "Sources/Core/StateMachine",
             swiftSettings: hotPathSettings),
@@ -173,8 +184,9 @@ let package = Package(
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient",
-                "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftHTTPClient", "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText", deque, nio,
+                nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),
@@ -201,9 +213,9 @@ let package = Package(
         .target(
             name: "MoonraftBackup",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftFormats",
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
+                "CMoonraftSupport", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
+                "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
@@ -220,8 +232,8 @@ let package = Package(
         .target(
             name: "MoonraftSettings",
             dependencies: [
-                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML",
-                "MoonraftText", yams,
+                "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftStateMachine",
+                "MoonraftTOML", "MoonraftText", yams,
             ],
             path: "Sources/Server/Settings"),
 
@@ -242,8 +254,8 @@ let package = Package(
         .target(
             name: "MoonraftSimulation",
             dependencies: [
-                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", deque, heap,
+                "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", deque, heap,
             ],
             path: "Sources/Programs/Simulation"),
         .executableTarget(
@@ -262,17 +274,16 @@ let package = Package(
             name: "MoonraftServer",
             dependencies: [
                 "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup",
-                "MoonraftCryptography",
-                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
-                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools",
-                "MoonraftProgress", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText",
-                "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
+                "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging",
+                "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
+                "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress", "MoonraftRPC", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS",
+                "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonraft"),
         .executableTarget(
             name: "moonraft-sim",
-            dependencies: ["MoonraftSimulation", argumentParser],
+            dependencies: ["MoonraftBase", "MoonraftSimulation", argumentParser],
             path: "Sources/Programs/moonraft-sim"),
 
         // Tests
@@ -284,15 +295,15 @@ let package = Package(
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
-                "MoonraftAPI", "MoonraftBlockingClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
-                "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftTOML", "MoonraftWire", logging, nio, protobuf,
+                "MoonraftAPI", "MoonraftBase", "MoonraftBlockingClient", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftTOML", "MoonraftWire", logging, nio, protobuf,
             ],
             path: "Tests/APITests"),
         .testTarget(
             name: "MoonraftBackupTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec",
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
             ],
             path: "Tests/BackupTests"),
@@ -321,33 +332,33 @@ let package = Package(
         .testTarget(
             name: "MoonctlTests",
             dependencies: [
-                "Moonraft", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftRPC",
-                "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl", argumentParser,
-                nioPosix, protobuf,
+                "Moonraft", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl",
+                argumentParser, nioPosix, protobuf,
             ],
             path: "Tests/MoonctlTests"),
         .testTarget(
             name: "MoonraftNodeTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage",
-                "MoonraftText",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftText",
             ],
             path: "Tests/NodeTests"),
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftPeering",
+                "CMoonraftSupport", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftPeering",
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", nio, nioLocks, nioPosix,
             ],
             path: "Tests/PeeringTests"),
         .testTarget(
             name: "MoonraftPluginRuntimeTests",
             dependencies: [
-                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditView", "MoonraftCryptography",
-                "MoonraftKVCodec",
-                "MoonraftLogging", "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginSinks",
-                "MoonraftPluginTools", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
+                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBase",
+                "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftPluginRuntime",
+                "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML",
+                "MoonraftText",
             ],
             path: "Tests/PluginRuntimeTests"),
         .testTarget(
@@ -364,36 +375,40 @@ let package = Package(
             path: "Tests/RPCTests"),
         .testTarget(
             name: "MoonraftRaftCoreTests",
-            dependencies: ["MoonraftRaftCore"],
+            dependencies: ["MoonraftBase", "MoonraftRaftCore"],
             path: "Tests/RaftCoreTests",
             exclude: ["testdata"]),
         .testTarget(
             name: "MoonraftReplicaTests",
             dependencies: [
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftSimulation", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
             ],
             path: "Tests/ReplicaTests"),
         .testTarget(
             name: "MoonraftSettingsTests",
             dependencies: [
-                "MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftTOML", "MoonraftText",
-                logging,
+                "MoonraftBase", "MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftTOML",
+                "MoonraftText", logging,
             ],
             path: "Tests/SettingsTests"),
         .testTarget(
             name: "MoonraftSimulationTests",
             dependencies: [
-                "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine",
+                "MoonraftBase", "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
+                "MoonraftStateMachine",
             ],
             path: "Tests/SimulationTests"),
         .testTarget(
             name: "MoonraftStateMachineTests",
-            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine"],
+            dependencies: ["MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine"],
             path: "Tests/StateMachineTests"),
         .testTarget(
             name: "MoonraftStorageTests",
-            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftDisk", "MoonraftKVCodec", "MoonraftStorage"],
+            dependencies: [
+                "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftStorage",
+            ],
             path: "Tests/StorageTests"),
         .testTarget(
             name: "MoonraftTLSTests",
@@ -455,7 +470,7 @@ var grpcTransport: Target.Dependency {
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "Moonraft", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup", "MoonraftBlockingClient",
+            "Moonraft", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBlockingClient",
             "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec",
             "MoonraftMVCC", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",

@@ -2,6 +2,7 @@
 
 import Foundation
 import Logging
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftStateMachine
 import Synchronization
@@ -92,7 +93,7 @@ import Testing
                 key: Array("k".utf8), value: Array("b".utf8), createRevision: 3, modRevision: 4, version: 2, lease: 7)
             #expect(event.type == "put" && event.keyValue == pair && event.reason == "unknown")
             #expect(
-                event.source == "\(String(served.node.clusterID, radix: 16))/\(String(served.node.memberID, radix: 16))"
+                event.source == "\(String(served.node.clusterID, radix: 16))/\(served.node.memberID)"
             )
             #expect(abs(event.time - Date().timeIntervalSince1970) < 600)
             let gap = source.gap(2...3, sub: 1, "skipped")
@@ -124,8 +125,11 @@ import Testing
             (.membership(MembershipEvent(kind: .promoted, memberID: 0xab)), "member kind=promoted member=ab"),
             (.alarm(AlarmEvent(raised: true, memberID: 9, type: 2)), "alarm raised=true alarm=2"),
             (.alarm(AlarmEvent(raised: false, memberID: 9, type: 1)), "alarm raised=false alarm=1"),
-            (.slowDisk(operation: .walSync, microseconds: 5000), "slow_disk operation=wal_sync microseconds=5000"),
-            (.slowApply(entries: 3, microseconds: 5000), "slow_apply entries=3 microseconds=5000"),
+            (
+                .slowDisk(operation: .walSync, took: .milliseconds(5)),
+                "slow_disk operation=wal_sync microseconds=5000"
+            ),
+            (.slowApply(entries: 3, took: .milliseconds(5)), "slow_apply entries=3 microseconds=5000"),
             (.plugin(PluginEvent(kind: .failed, id: "p")), "plugin kind=failed"), (.compaction(revision: 8), "compact"),
             (.auth(revision: 1), nil), (.restored(revision: 1), nil),
         ]
@@ -254,7 +258,7 @@ import Testing
         follower.received(["3 a 6", "3 b 1", "3 c 0", "3 d", "x e 1", "3 f 1 1"], from: 1)
         #expect(follower.positions(of: 1, term: 3) == ["a": 6, "b": 1])
         for (member, term) in [(UInt64(1), UInt64(2)), (1, 4), (2, 3)] {
-            #expect(follower.positions(of: member, term: term).isEmpty)
+            #expect(follower.positions(of: MemberID(member), term: term).isEmpty)
         }
     }
 }

@@ -1,6 +1,7 @@
 // What the console receives: statistics of the member, and the activity of its clients and plugins.
 
 import Foundation
+import MoonraftBase
 import MoonraftNode
 import MoonraftStateMachine
 import MoonraftWire
@@ -40,7 +41,7 @@ import Testing
             loop.slowWatchers = 40
             loop.pendingEvents = 50
             var statistics = ConsoleStatistics(node: still.node, options: options) { peers }
-            statistics.update([loop, loop], now: 0)
+            statistics.update([loop, loop], now: .distantPast)
 
             var expected = Moonraftpb_ConsoleFiguresResponse()
             expected.header = still.header(1)
@@ -88,13 +89,13 @@ import Testing
             for method in [MoonraftAPI.Method.put, .status] {
                 one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 2_000_000_000)
             }
-            statistics.update([one, other], now: 1_000_000_000)
+            statistics.update([one, other], now: Instant(nanoseconds: 1_000_000_000))
             // One slow call in a hundred does not show in the 99th percentile, but two do.
             for (method, slow) in [(MoonraftAPI.Method.range, 1), (.put, 2), (.watch, 1)] {
                 for _ in slow..<100 { one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 3_000_000) }
                 for _ in 0..<slow { other.rpc.durations.observe(method.id, isOK: false, nanoseconds: 103_000_000) }
             }
-            statistics.update([one, other], now: 3_000_000_000)
+            statistics.update([one, other], now: Instant(nanoseconds: 3_000_000_000))
             let shown = try Moonraftpb_ConsoleFiguresResponse(serializedBytes: statistics.latest)
             #expect(shown.milliseconds == 2000)
             let rows = shown.calls.map { "\($0.method) \($0.count) \($0.failed) \($0.p99Milliseconds)" }

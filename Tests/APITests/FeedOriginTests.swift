@@ -1,5 +1,6 @@
 // Where new feeds of the cluster's set begin, on members that were there and on those that come later.
 
+import MoonraftBase
 import Testing
 
 @testable import MoonraftAPI
@@ -20,7 +21,7 @@ import Testing
             _ = try cluster.add(set, base: nil)
         }
         let id = try cluster.activate(bindings == nil ? .previous : .head).id
-        _ = cluster.conclude(id, members: [UInt64](), absent: [], by: 1, rejection: rejection, revision: revision)
+        _ = cluster.conclude(id, members: [MemberID](), absent: [], by: 1, rejection: rejection, revision: revision)
     }
 
     @Test mutating func aNewFeedOfTheSetMissesNothingAfterItsActivation() throws {

@@ -35,7 +35,7 @@ final class InProcessCall: CallTransport, @unchecked Sendable {
                 zip(MoonraftAPI.Method.allCases, services.path.handlers).map { Route($0.path, $0.id, $1) })
             loop.batch {
                 call = ServerCall.begin(
-                    method.id, routes, on: loop, transport: self, metadata: metadata, timeoutNanoseconds: nil,
+                    method.id, routes, on: loop, transport: self, metadata: metadata, timeout: nil,
                     peer: peer)
                 call?.receive(framed: [0, 0, 0, 0, 0] + message, ends: method.flow != .bidirectional)
                 if isCancelled { call.take()?.cancel() }

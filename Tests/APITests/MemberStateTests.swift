@@ -177,7 +177,7 @@ import Testing
             #expect(
                 alarms.alarms == [
                     .with {
-                        $0.memberID = served.node.memberID
+                        $0.memberID = served.node.memberID.rawValue
                         $0.alarm = .nospace
                     }
                 ])

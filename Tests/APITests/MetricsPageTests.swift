@@ -1,6 +1,7 @@
 // Each series of /metrics shows its own counter. So every counter has another value here.
 
 import Foundation
+import MoonraftBase
 import MoonraftStateMachine
 import Testing
 
@@ -71,7 +72,7 @@ import Testing
         try withStillNode { still in
             let status = still.node.status
             let id = still.node.memberID
-            let own = String(id, radix: 16)
+            let own = id.description
             let gauges = [
                 "etcd_server_has_leader", "etcd_server_is_leader", "etcd_server_is_learner",
                 "etcd_server_snapshot_apply_in_progress_total", "etcd_disk_defrag_inflight",
@@ -154,7 +155,7 @@ import Testing
 
     @Test func eachCounterOfAPeerHasItsSeries() throws {
         try withStillNode { still in
-            let ends = "{Local=\"\(String(still.node.memberID, radix: 16))\",Remote=\"ab\"}"
+            let ends = "{Local=\"\(still.node.memberID)\",Remote=\"ab\"}"
             let to = #"{To="ab"}"#
             let from = #"{From="ab"}"#
             let series: [(PeerCounters.Cell, String)] = [
@@ -169,9 +170,9 @@ import Testing
             ]
             let peer = PeerCounters(id: 0xab)
             peer.addDropped(50)
-            peer.roundTrip.observe(nanoseconds: 1_000_000_000)
-            peer.snapshotSend.observe(nanoseconds: 2_000_000_000)
-            peer.snapshotReceive.observe(nanoseconds: 3_000_000_000)
+            peer.roundTrip.observe(.seconds(1))
+            peer.snapshotSend.observe(.seconds(2))
+            peer.snapshotReceive.observe(.seconds(3))
             var expected: [String: Double?] = [
                 "etcd_network_known_peers\(ends)": 1, "etcd_network_peer_sent_failures_total\(to)": 50,
                 "etcd_network_peer_round_trip_time_seconds_sum\(to)": 1,
@@ -188,12 +189,12 @@ import Testing
 
     @Test func theLagOfAFollowerIsInEntriesAndSeconds() throws {
         try withStillNode { still in
-            let since = monotonicNanoseconds() - 1_000_000_000
+            let since = Instant.now - .seconds(1)
             still.node.status.followerLag.withLock {
                 $0 = [FollowerLag(member: 1, entries: 7, since: since), FollowerLag(member: 2, entries: 0, since: nil)]
             }
             let samples = scrape(still)
-            let most = Double(monotonicNanoseconds() - since) / 1e9
+            let most = (Instant.now - since).inSeconds
             expect(
                 samples,
                 toHave: [#"moonraft_follower_lag_entries{To="1"}"#: 7, #"moonraft_follower_lag_seconds{To="2"}"#: 0])
@@ -206,13 +207,13 @@ import Testing
         try withStillNode { still in
             let sharedCounters = SharedCounters(still.agreement)
             for failure in [nil, "late", "late", nil, nil, "gone"] { sharedCounters.promoted(failure: failure) }
-            sharedCounters.hashed(nanoseconds: 1_000_000_000)
-            sharedCounters.copied(nanoseconds: 2_000_000_000)
+            sharedCounters.hashed(in: .seconds(1))
+            sharedCounters.copied(in: .seconds(2))
             sharedCounters.longReads.store(7, ordering: .relaxed)
-            still.node.log.writeDurations.observe(nanoseconds: 3_000_000_000)
-            still.node.log.syncDurations.observe(nanoseconds: 4_000_000_000)
-            still.node.log.commitDurations.observe(nanoseconds: 5_000_000_000)
-            still.node.status.defragmentations.observe(nanoseconds: 6_000_000_000)
+            still.node.log.writeDurations.observe(.seconds(3))
+            still.node.log.syncDurations.observe(.seconds(4))
+            still.node.log.commitDurations.observe(.seconds(5))
+            still.node.status.defragmentations.observe(.seconds(6))
             expect(
                 scrape(still, sharedCounters: sharedCounters),
                 toHave: [

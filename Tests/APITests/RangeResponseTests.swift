@@ -160,7 +160,7 @@ import Testing
             for (end, count) in [("k102", Int64(2)), ("l", 3)] {
                 let range = try report(served, .range, Encoded.range("k", to: end))
                 #expect(range.key == Array("k".utf8) && range.rangeEnd == Array(end.utf8) && range.keys == count)
-                #expect(range.responseBytes > 40 && range.took > 0 && range.client.hasPrefix("127.0.0.1:"))
+                #expect(range.responseBytes > 40 && range.took > .zero && range.client.hasPrefix("127.0.0.1:"))
             }
             let message = Encoded.txn(reading: "r")
             let txn = try report(served, .txn, message)

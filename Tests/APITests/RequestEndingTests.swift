@@ -96,7 +96,7 @@ private let auditor = """
 }
 
 @Test func requestsThatTakeNoLongerThanAllowedAreNotReported() throws {
-    try withNode(slowNanoseconds: 60_000_000_000) { served in
+    try withNode(slowTime: .seconds(60)) { served in
         for method in shortCalls { served.call(method, message(for: method)) }
         #expect(served.slowRequests.isEmpty)
     }

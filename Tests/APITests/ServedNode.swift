@@ -30,7 +30,7 @@ final class ServedNode {
     ///   - plugin: the source of a plugin with these hooks; none when nil.
     ///   - slow: requests that take longer are reported; 0 reports all.
     init(
-        plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0, quotaAtApply: Int64 = 0,
+        plugin: (hooks: [String], lua: String)? = nil, slowTime: Duration = .zero, quotaAtApply: Int64 = 0,
         options change: (inout APIOptions) -> Void = { _ in }
     ) throws {
         directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
@@ -42,8 +42,8 @@ final class ServedNode {
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 30
         options.wal.segmentBytes = 1 << 20
-        options.replica.tickMilliseconds = 10
-        options.replica.backendIntervalMilliseconds = 10
+        options.replica.tickInterval = .milliseconds(10)
+        options.replica.backendInterval = .milliseconds(10)
         options.machine.quotaBytes = quotaAtApply
         let logEvents = LogEvents()
         self.logEvents = logEvents
@@ -77,7 +77,7 @@ final class ServedNode {
                 fatal: { fatalError($0) })
         try policy?.start()
         var serving = APIOptions()
-        serving.slowRequestNanoseconds = slowNanoseconds
+        serving.slowRequestTime = slowTime
         change(&serving)
         server = try APIServer(
             node: node, options: serving, configuration: RPCServerConfiguration(), loopCount: 1, policy: policy,
@@ -151,11 +151,11 @@ final class ServedNode {
 
 /// Runs `body` with a served node and stops it.
 func withNode(
-    plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0, quotaAtApply: Int64 = 0,
+    plugin: (hooks: [String], lua: String)? = nil, slowTime: Duration = .zero, quotaAtApply: Int64 = 0,
     options: (inout APIOptions) -> Void = { _ in }, _ body: (ServedNode) throws -> Void
 ) throws {
     let served = try ServedNode(
-        plugin: plugin, slowNanoseconds: slowNanoseconds, quotaAtApply: quotaAtApply, options: options)
+        plugin: plugin, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options)
     do {
         try body(served)
     } catch {

@@ -1,6 +1,7 @@
 // Whole responses of the services for leases, members, maintenance and shared plugins.
 
 import Foundation
+import MoonraftBase
 import MoonraftRPC
 import MoonraftWire
 import Testing
@@ -68,7 +69,7 @@ import Testing
             let id = added.member.id
             #expect(added.member == .with { ($0.id, $0.peerUrls, $0.isLearner) = (id, ["http://b:1"], true) })
             let list: Etcdserverpb_MemberListResponse = try served.ask(.memberList)
-            let own = try #require(list.members.first { $0.id == served.node.memberID })
+            let own = try #require(list.members.first { $0.id == served.node.memberID.rawValue })
             #expect(own.name == "default" && own.peerUrls == ["http://localhost:2380"] && !own.isLearner)
             #expect(Set(list.members) == [own, added.member] && added.members == list.members)
             let update = Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (id, ["http://c:1"]) }
@@ -106,9 +107,9 @@ import Testing
             var status: Etcdserverpb_StatusResponse = try served.ask(.status)
             #expect(status.header == served.header(6) && status.raftTerm == status.header.raftTerm)
             #expect(status.version == "3.7.1" && status.storageVersion == "3.7.0" && status.hasDowngradeInfo)
-            #expect(status.leader == served.node.memberID && !status.isLearner && status.errors.isEmpty)
+            #expect(status.leader == served.node.memberID.rawValue && !status.isLearner && status.errors.isEmpty)
             #expect(status.dbSizeQuota == 1 << 29 && status.raftIndex > 5 && status.raftAppliedIndex > 5)
-            #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: status.leader)) == .ok)
+            #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: MemberID(status.leader))) == .ok)
             status = try served.ask(.status)
             #expect(status.errors == ["memberID:\(status.leader) alarm:NOSPACE "])
             // An alarm names the member that it is about, which need not be the one that responds.
@@ -140,7 +141,8 @@ import Testing
     @Test func leadershipMovesOnlyToAVoterAndItsResponseHasNoHeader() throws {
         try withNode { served in
             #expect(served.call(.moveLeader, Encoded.id(5)).message == "etcdserver: bad leader transferee")
-            #expect(try served.response(.moveLeader, Encoded.id(Int64(bitPattern: served.node.memberID))).isEmpty)
+            #expect(
+                try served.response(.moveLeader, Encoded.id(Int64(bitPattern: served.node.memberID.rawValue))).isEmpty)
             let defragmented: Etcdserverpb_DefragmentResponse = try served.ask(.defragment)
             #expect(defragmented.header == served.header(1))
         }
@@ -244,7 +246,7 @@ import Testing
             }
             #expect(try InProcessCall(still, .pluginList).end() == .ok)
             let statistics = try InProcessCall(still, .consoleFigures, from: "10.0.0.7")
-            #expect(try statistics.take(Moonraftpb_ConsoleFiguresResponse.self).leader == still.node.memberID)
+            #expect(try statistics.take(Moonraftpb_ConsoleFiguresResponse.self).leader == still.node.memberID.rawValue)
             try statistics.cancel()
         }
     }

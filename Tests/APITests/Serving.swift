@@ -1,6 +1,7 @@
 // What tests ask of the API of a node, whether the node runs or stands still.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftRPC
@@ -56,7 +57,7 @@ extension Serving {
     func header(_ revision: Int64) -> Etcdserverpb_ResponseHeader {
         var header = Etcdserverpb_ResponseHeader()
         header.clusterID = node.clusterID
-        header.memberID = node.memberID
+        header.memberID = node.memberID.rawValue
         header.revision = revision
         header.raftTerm = node.status.term.load(ordering: .relaxed)
         return header
@@ -183,12 +184,12 @@ enum Encoded {
     }
 
     static func alarm(
-        _ action: Etcdserverpb_AlarmRequest.AlarmAction, _ type: Etcdserverpb_AlarmType, of member: UInt64
+        _ action: Etcdserverpb_AlarmRequest.AlarmAction, _ type: Etcdserverpb_AlarmType, of member: MemberID
     ) -> [UInt8] {
         Etcdserverpb_AlarmRequest.with {
             $0.action = action
             $0.alarm = type
-            $0.memberID = member
+            $0.memberID = member.rawValue
         }.encoded
     }
 

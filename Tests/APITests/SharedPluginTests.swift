@@ -92,7 +92,7 @@ import Testing
                 #expect(list.active == 1 && list.activation == 3)
                 let ended = list.ended.map { "\($0.id) \($0.set) \($0.rollback) \($0.revision) \($0.reason)" }
                 #expect(ended == ["1 1 false 1 ", "2 2 false 1 ", "3 1 true 1 "])
-                #expect(list.ended.allSatisfy { $0.agreed == [served.node.memberID] })
+                #expect(list.ended.allSatisfy { $0.agreed == [served.node.memberID.rawValue] })
                 #expect(served.write("k").message == "plugin shared: first")
                 expect(try served.metrics(), toHave: ["moonraft_plugin_set": 1, "moonraft_plugin_set_loaded": 1])
                 var none = Moonraftpb_PluginActivateRequest()
@@ -110,7 +110,8 @@ import Testing
                 func expectRejection(_ part: String) throws {
                     let list = try settle()
                     let ended = try #require(list.ended.last)
-                    #expect(ended.reason.contains(part) && ended.member == served.node.memberID, "\(ended.reason)")
+                    #expect(
+                        ended.reason.contains(part) && ended.member == served.node.memberID.rawValue, "\(ended.reason)")
                     #expect(list.active == 0 && served.write("k") == .ok)
                 }
                 try push(served, lua: rejecting("no"), digest: "sha256:" + String(repeating: "a", count: 64))

@@ -1,6 +1,7 @@
 // The log line about a write for which the log took long.
 
 import Foundation
+import MoonraftBase
 import MoonraftStateMachine
 import MoonraftWire
 import Testing
@@ -9,18 +10,21 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct SlowWriteTests {
-    private func describe(_ kind: Command.Kind, _ body: [UInt8], arrivedAt: UInt64 = 100) -> SlowRequest {
+    private func describe(_ kind: Command.Kind, _ body: [UInt8], arrivedAt: Instant = Instant(nanoseconds: 100))
+        -> SlowRequest
+    {
         let entry = body.withUnsafeBytes { Command.encode(kind: kind, body: $0, caller: nil) }
-        let proposal = SlowProposal(entry: entry, since: 130, until: 200, lackedLeader: true)
+        let proposal = SlowProposal(
+            entry: entry, since: Instant(nanoseconds: 130), until: Instant(nanoseconds: 200), lackedLeader: true)
         return SlowRequest(proposal, nil, arrivedAt: arrivedAt)
     }
 
     @Test func theTimeIsDividedBetweenTheQueueAndTheLog() {
         let put = describe(.put, Encoded.put("k"))
-        #expect(put.steps.queue == 30 && put.steps.log == 70 && put.steps.lackedLeader)
+        #expect(put.steps.queue == .nanoseconds(30) && put.steps.log == .nanoseconds(70) && put.steps.lackedLeader)
         #expect(put.key == Array("k".utf8) && put.requestBytes == Encoded.put("k").count)
         // The two times come from different threads.
-        #expect(describe(.put, Encoded.put("k"), arrivedAt: 140).steps.queue == 0)
+        #expect(describe(.put, Encoded.put("k"), arrivedAt: Instant(nanoseconds: 140)).steps.queue == .zero)
     }
 
     @Test func aDeleteIsNamedByItsRange() {

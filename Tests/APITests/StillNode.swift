@@ -25,7 +25,7 @@ final class StillNode: Serving {
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 30
         options.wal.segmentBytes = 1 << 20
-        options.replica.tickMilliseconds = 2
+        options.replica.tickInterval = .milliseconds(2)
         node = try Node(options: options) { fatalError($0) }
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
@@ -43,7 +43,7 @@ final class StillNode: Serving {
 
     /// Makes the member believe that it leads a cluster of one, or that there is no leader.
     func lead(_ leads: Bool = true) {
-        node.status.leader.store(leads ? node.memberID : 0, ordering: .releasing)
+        node.status.leader.store(leads ? node.memberID.rawValue : 0, ordering: .releasing)
         node.status.readsNeedNoRound.store(leads, ordering: .releasing)
     }
 

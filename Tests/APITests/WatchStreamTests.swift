@@ -153,7 +153,7 @@ private typealias Response = Etcdserverpb_WatchResponse
     }
 
     @Test func onlyWatchersThatAskedAndHaveBegunAreNotifiedOfProgress() throws {
-        try withStillNode(options: { $0.progressNotifyNanoseconds = 5_000_000 }) { still in
+        try withStillNode(options: { $0.progressNotifyInterval = .milliseconds(5) }) { still in
             let stream = try still.open(.watch)
             #expect(try response(stream, Encoded.watch("k")).created)
             #expect(

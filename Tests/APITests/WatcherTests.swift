@@ -53,7 +53,7 @@ private func watch(
 
 /// An event is news, so it takes the place of one notification, but not of those that follow.
 @Test func aWatcherHearsOfProgressAgainAfterAnEvent() throws {
-    try withNode(options: { $0.progressNotifyNanoseconds = 50_000_000 }) { served in
+    try withNode(options: { $0.progressNotifyInterval = .milliseconds(50) }) { served in
         let stream = served.client.openStream(Method.watch.path)
         #expect(try watch(stream, "k") { $0.progressNotify = true }?.created == true)
         for _ in 0..<2 {

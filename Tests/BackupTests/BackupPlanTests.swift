@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -21,13 +22,13 @@ struct BackupPlanTests {
 
     /// What member `member` of three knows, if each has the data directory 0xA0 + its id.
     private func view(
-        _ member: UInt64 = 1, leader: UInt64 = 3, reachable: Set<UInt64> = [1, 2, 3],
+        _ member: MemberID = 1, leader: MemberID = 3, reachable: Set<MemberID> = [1, 2, 3],
         reported: [BackupAnnouncement] = []
     ) -> BackupView {
         var peerInfo = PeerInfo()
-        peerInfo.incarnation = 0xA0 + member
-        for other in 1...3 as ClosedRange<UInt64> where other != member {
-            peerInfo.incarnations.add(other, 0xA0 + other)
+        peerInfo.incarnation = 0xA0 + member.rawValue
+        for other in 1...3 as ClosedRange<MemberID> where other != member {
+            peerInfo.incarnations.add(other, 0xA0 + other.rawValue)
         }
         return BackupView(
             member: member, leader: leader, voters: [1, 2, 3], reachable: reachable, peerInfo: peerInfo,
@@ -53,7 +54,7 @@ struct BackupPlanTests {
 
     @Test func theVoterAfterTheLeaderComesFirstAndTheLeaderLast() {
         for leader in 1...3 as ClosedRange<UInt64> {
-            let places = (0...2).map { view((leader + $0) % 3 + 1, leader: leader).place }
+            let places = (0...2).map { view(MemberID((leader + $0) % 3 + 1), leader: MemberID(leader)).place }
             #expect(places == [0, 1, 2])
         }
     }
@@ -74,7 +75,7 @@ struct BackupPlanTests {
     }
 
     @Test func theNextMemberTakesOverWhenNoBackupAppears() {
-        func left(_ member: UInt64, overdue: Int64, since: Int64 = 0) -> Int64? {
+        func left(_ member: MemberID, overdue: Int64, since: Int64 = 0) -> Int64? {
             let reported = BackupAnnouncement(time: now - hour - overdue, history: own)
             return plan([], view(member, reported: [reported])).secondsLeft(at: now, since: since)
         }

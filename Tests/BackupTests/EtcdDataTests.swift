@@ -3,6 +3,7 @@
 
 import CMoonraftSupport
 import Foundation
+import MoonraftBase
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftKVCodec

@@ -1,6 +1,7 @@
 // Changes whose effect depends on the version or the settings of etcd. The others come from real servers in
 // Tests/e2e/storage/test_etcd_members.py.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftStateMachine
 import Testing
@@ -9,7 +10,7 @@ import Testing
 
 @Suite struct EtcdMembershipTests {
     private func member(_ id: UInt64, isLearner: Bool = false) -> Member {
-        Member(id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: isLearner)
+        Member(id: MemberID(id), name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: isLearner)
     }
 
     /// Voter 1 and learner 2.

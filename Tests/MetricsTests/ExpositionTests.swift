@@ -41,7 +41,7 @@ import Testing
         let histogram = DurationHistogram(HistogramBuckets(start: 1, factor: 3, count: 3))
         #expect(histogram.buckets.upperBounds == [1, 3, 9])
         for nanoseconds: UInt64 in [0, 1_000_000_000, 1_000_000_001, 9_000_000_000, 9_999_999_999] {
-            histogram.observe(nanoseconds: nanoseconds)
+            histogram.observe(.nanoseconds(nanoseconds))
         }
         #expect(histogram.snapshot.counts == [2, 1, 1, 1] && histogram.snapshot.sumSeconds == 21)
     }

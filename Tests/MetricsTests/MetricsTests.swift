@@ -7,9 +7,9 @@ import Testing
 
 @Test func histogramsAreCumulativeWithAnInfinityBucket() {
     let histogram = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 3))
-    histogram.observe(nanoseconds: 1_000_000)  // on a bound: belongs to it
-    histogram.observe(nanoseconds: 1_500_000)
-    histogram.observe(nanoseconds: 9_000_000_000)
+    histogram.observe(.nanoseconds(1_000_000))  // on a bound: belongs to it
+    histogram.observe(.nanoseconds(1_500_000))
+    histogram.observe(.nanoseconds(9_000_000_000))
     var exposition = Exposition()
     exposition.histogram("h_seconds", "Help.", histogram)
     #expect(

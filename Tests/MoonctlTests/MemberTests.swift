@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 import Testing
 

@@ -2,6 +2,7 @@
 // after a restart and after another member's snapshot. Method: a running node, looked at from its responses.
 
 import Foundation
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -44,7 +45,7 @@ private final class Witness: ResponseWaiter {
         options.initialMembers = members.map { ($0, ["http://\($0)"]) }
         options.backend.mapBytes = 64 << 20
         options.wal.segmentBytes = 1 << 20
-        options.replica.tickMilliseconds = 10
+        options.replica.tickInterval = .milliseconds(10)
         let node = try Node(options: options) { message in fatalError(message) }
         node.start(sinks: [CollectingSink()])
         return node
@@ -118,14 +119,14 @@ private final class Witness: ResponseWaiter {
         let file = "\(node.snapshotDirectory)/\(SortableNumber.text(3))-\(SortableNumber.text(9)).snapshot"
         try write(metadata, to: file)
         node.snapshotArrived(Message(from: ids[1], to: ids[0], term: 3, body: .snapshot(metadata)), file: file)
-        let deadline = monotonicNanoseconds() + 10_000_000_000
-        while node.status.authRevision.load(ordering: .acquiring) == 0, monotonicNanoseconds() < deadline {
+        let deadline = Instant.now + .seconds(10)
+        while node.status.authRevision.load(ordering: .acquiring) == 0, Instant.now < deadline {
             usleep(1_000)
         }
         #expect(node.auth.isEnabled && node.auth.users.keys.sorted() == ["root"])
         #expect(node.tokens.count == 0)
         while subscriber.take().events.allSatisfy({ if case .auth = $0 { false } else { true } }) {
-            try #require(monotonicNanoseconds() < deadline, "no event")
+            try #require(Instant.now < deadline, "no event")
             usleep(1_000)
         }
     }
@@ -160,37 +161,39 @@ private final class Witness: ResponseWaiter {
     private let token = Array("t".utf8)
 
     @Test func aTokenLastsWhileItIsUsed() {
-        let tokens = SessionTokens(lifetimeNanoseconds: 10)
-        tokens.add("t", user: "u", now: 100)
-        #expect(tokens.user(of: token, now: 109) == "u")
-        #expect(tokens.user(of: token, now: 118) == "u")
-        #expect(tokens.user(of: token, now: 128) == nil)
+        let tokens = SessionTokens(lifetime: .nanoseconds(10))
+        tokens.add("t", user: "u", now: Instant(nanoseconds: 100))
+        #expect(tokens.user(of: token, now: Instant(nanoseconds: 109)) == "u")
+        #expect(tokens.user(of: token, now: Instant(nanoseconds: 118)) == "u")
+        #expect(tokens.user(of: token, now: Instant(nanoseconds: 128)) == nil)
         #expect(tokens.count == 0)
     }
 
     @Test func expiredTokensThatNobodyUsesAgainAreRemoved() {
-        let tokens = SessionTokens(lifetimeNanoseconds: 80)
-        for time in UInt64(0)..<1000 { tokens.add("\(time)", user: "u", now: time) }
+        let tokens = SessionTokens(lifetime: .nanoseconds(80))
+        for time in UInt64(0)..<1000 { tokens.add("\(time)", user: "u", now: Instant(nanoseconds: time)) }
         #expect((80...90).contains(tokens.count))
     }
 
     @Test func signingOutEndsTheSessionsOfOneUser() {
-        let tokens = SessionTokens(lifetimeNanoseconds: 10)
+        let tokens = SessionTokens(lifetime: .nanoseconds(10))
         for (token, user) in [("t", "u"), ("s", "u"), ("r", "v")] as [(String, AuthName)] {
-            tokens.add(token, user: user, now: 0)
+            tokens.add(token, user: user, now: .distantPast)
         }
         tokens.signOut("u")
-        #expect(tokens.user(of: token, now: 1) == nil)
-        #expect(tokens.user(of: Array("r".utf8), now: 1) == "v")
+        #expect(tokens.user(of: token, now: Instant(nanoseconds: 1)) == nil)
+        #expect(tokens.user(of: Array("r".utf8), now: Instant(nanoseconds: 1)) == "v")
     }
 
     @Test func aFullTableForgetsWhatWouldEndFirst() {
-        let tokens = SessionTokens(lifetimeNanoseconds: 1_000_000)
+        let tokens = SessionTokens(lifetime: .milliseconds(1))
         for number in 0...ExpiringTokens<AuthName>.maxCount {
-            tokens.add("\(number)", user: "u", now: UInt64(number))
+            tokens.add("\(number)", user: "u", now: Instant(nanoseconds: UInt64(number)))
         }
         #expect(tokens.count <= ExpiringTokens<AuthName>.maxCount)
-        #expect(tokens.user(of: Array("0".utf8), now: 70_000) == nil)
-        #expect(tokens.user(of: Array("\(ExpiringTokens<AuthName>.maxCount)".utf8), now: 70_000) == "u")
+        #expect(tokens.user(of: Array("0".utf8), now: Instant(nanoseconds: 70_000)) == nil)
+        #expect(
+            tokens.user(of: Array("\(ExpiringTokens<AuthName>.maxCount)".utf8), now: Instant(nanoseconds: 70_000))
+                == "u")
     }
 }

@@ -14,7 +14,7 @@ import Testing
         #expect(options.wal.segmentBytes == storage.walSegmentBytes)
         #expect(options.backend.mapBytes == UInt64(storage.mapBytes))
         #expect(options.machine.effectiveQuotaBytes == storage.quotaBytes.map { Int64($0) })
-        #expect(.milliseconds(options.replica.backendIntervalMilliseconds) == storage.backendBatchInterval)
+        #expect(options.replica.backendInterval == storage.backendBatchInterval)
         #expect(options.replica.backendBatchRecords == storage.backendBatchLimit)
     }
 
@@ -22,21 +22,21 @@ import Testing
         let replica = options.replica
         let raft = settings.raft
         let cluster = settings.cluster
-        #expect(.milliseconds(replica.tickMilliseconds) == raft.heartbeatInterval)
-        #expect(.milliseconds(options.electionTimeoutMilliseconds) == raft.electionTimeout)
+        #expect(replica.tickInterval == raft.heartbeatInterval)
+        #expect(replica.electionTimeout == raft.electionTimeout)
         #expect(options.preVote == raft.preVote)
         #expect(replica.snapshotCount == UInt64(raft.snapshotCount))
         #expect(replica.catchUpEntries == UInt64(raft.snapshotCatchUpEntries))
         #expect(replica.strictReconfiguration == cluster.strictReconfigurationCheck)
         #expect(replica.maxLearners == cluster.maxLearners)
-        #expect(.milliseconds(replica.bootstrapWaitMilliseconds) == cluster.bootstrapWait)
+        #expect(replica.bootstrapWait == cluster.bootstrapWait)
     }
 
     @Test func compactionAndLeasesHaveTheDefaultsOfTheSettings() {
         let replica = options.replica
         let compaction = settings.compaction
         #expect(replica.compactionBatch == compaction.batchLimit)
-        #expect(.milliseconds(replica.compactionPauseMilliseconds) == compaction.sleepInterval)
+        #expect(replica.compactionPause == compaction.sleepInterval)
         #expect(replica.quotaCompaction.percent == compaction.quotaPercent)
         #expect(replica.quotaCompaction.retention == Int64(compaction.quotaRetention))
         #expect(
@@ -47,7 +47,7 @@ import Testing
         #expect(options.replica.maxPendingProposals == settings.limits.pendingProposals)
         #expect(options.mailboxCapacity == settings.limits.replicaMailbox)
         #expect(options.store.rangeChunkKeys == settings.limits.rangeChunkKeys)
-        #expect(.nanoseconds(options.slowDiskNanoseconds) == settings.log.slowDisk)
-        #expect(.nanoseconds(options.slowApplyNanoseconds) == settings.log.slowApply)
+        #expect(options.slowDiskTime == settings.log.slowDisk)
+        #expect(options.slowApplyTime == settings.log.slowApply)
     }
 }

@@ -2,6 +2,7 @@
 // raft_internal.proto.
 import CMoonraftSupport
 import Foundation
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -77,7 +78,7 @@ import Testing
     }
 
     @Test func exactlyTheAlarmsThatRemainAreClearedAtTheEnd() throws {
-        func request(_ action: AlarmAction, _ member: UInt64, _ type: AlarmType) -> [UInt8] {
+        func request(_ action: AlarmAction, _ member: MemberID, _ type: AlarmType) -> [UInt8] {
             let body = Command.alarm(action, member: member, type: type).dropFirst(Command.headerSize)
             return message { $0.message(10, Array(body)) }
         }

@@ -104,8 +104,8 @@ import Testing
             (.alarm(AlarmEvent(raised: false, memberID: 1, type: 1)), "alarm_cleared"),
             (.membership(MembershipEvent(kind: .promoted, memberID: 1)), "member_promoted"),
             (.plugin(PluginEvent(kind: .failed, id: "p")), "plugin_failed"),
-            (.slowDisk(operation: .walSync, microseconds: 1), "slow_disk"),
-            (.slowApply(entries: 1, microseconds: 1), "slow_apply"),
+            (.slowDisk(operation: .walSync, took: .nanoseconds(1)), "slow_disk"),
+            (.slowApply(entries: 1, took: .nanoseconds(1)), "slow_apply"),
         ]
         for (event, name) in names { #expect(event.name == name) }
         #expect([DiskOperation.walSync, .backendCommit].map(\.rawValue) == ["wal_sync", "backend_commit"])

@@ -1,6 +1,7 @@
 // Writing events to the log: the number of lines is limited, no event is dropped without being counted, and no key
 // can break a line.
 
+import MoonraftBase
 import MoonraftReplica
 import Synchronization
 import Testing
@@ -10,7 +11,7 @@ import Testing
 @Suite struct EventLoggerTests {
     private static let second: UInt64 = 1_000_000_000
 
-    private func slow(_ number: Int) -> NodeLogEvent { .slowSync(took: UInt64(number), limit: 1) }
+    private func slow(_ number: Int) -> NodeLogEvent { .slowSync(took: .nanoseconds(number), limit: .nanoseconds(1)) }
 
     /// A disk that is slow once a second for an hour: ten lines, then one a minute.
     @Test func anHourOfTroubleFillsNoScreenAMinute() {
@@ -19,18 +20,18 @@ import Testing
         var summaries: [LogEventBudget.Summary] = []
         for number in 0..<3600 {
             let now = UInt64(number) * Self.second
-            summaries += budget.endPeriods(now: now)
-            if case .report = budget.decide(slow(number), now: now) { reported += 1 }
+            summaries += budget.endPeriods(now: Instant(nanoseconds: now))
+            if case .report = budget.decide(slow(number), now: Instant(nanoseconds: now)) { reported += 1 }
         }
-        summaries += budget.endPeriods(now: 3700 * Self.second)
+        summaries += budget.endPeriods(now: Instant(nanoseconds: 3700 * Self.second))
         #expect(reported == LogEventBudget.linesPerPeriod)
         #expect((55...61).contains(summaries.count))
         // Every log event is either written or counted.
         #expect(reported + summaries.reduce(0) { $0 + 1 + $1.others } == 3600)
         #expect(summaries.last?.event == slow(3599))
         // After a quiet minute, log events are written at once again.
-        #expect(budget.endPeriods(now: 3800 * Self.second).isEmpty)
-        guard case .report = budget.decide(slow(0), now: 3801 * Self.second) else {
+        #expect(budget.endPeriods(now: Instant(nanoseconds: 3800 * Self.second)).isEmpty)
+        guard case .report = budget.decide(slow(0), now: Instant(nanoseconds: 3801 * Self.second)) else {
             Issue.record("a quiet minute changed nothing")
             return
         }
@@ -40,7 +41,7 @@ import Testing
     @Test func whatHappensOnceAnHourIsAlwaysReported() {
         var budget = LogEventBudget()
         for hour in 0..<100 {
-            guard case .report = budget.decide(slow(hour), now: UInt64(hour) * 3600 * Self.second) else {
+            guard case .report = budget.decide(slow(hour), now: .distantPast + .seconds(3600 * hour)) else {
                 Issue.record("left out in hour \(hour)")
                 return
             }
@@ -53,15 +54,16 @@ import Testing
         var budget = LogEventBudget()
         let peer = MemberName(id: 2, name: "n2")
         for _ in 0..<20 {
-            _ = budget.decide(.peerLost(peer, reason: "reset"), now: 0)
-            _ = budget.decide(.peerBack(peer, after: 1), now: 0)
+            _ = budget.decide(.peerLost(peer, reason: "reset"), now: .distantPast)
+            _ = budget.decide(.peerBack(peer, after: .nanoseconds(1)), now: .distantPast)
         }
-        guard case .report = budget.decide(.peerLost(MemberName(id: 3, name: ""), reason: "reset"), now: 0) else {
+        guard case .report = budget.decide(.peerLost(MemberName(id: 3, name: ""), reason: "reset"), now: .distantPast)
+        else {
             Issue.record("one peer used up the lines of another")
             return
         }
-        let summaries = budget.endPeriods(now: LogEventBudget.period)
-        #expect(summaries.map(\.event) == [.peerBack(peer, after: 1)])
+        let summaries = budget.endPeriods(now: .distantPast + LogEventBudget.period)
+        #expect(summaries.map(\.event) == [.peerBack(peer, after: .nanoseconds(1))])
         #expect(summaries.map(\.others) == [29])
     }
 
@@ -72,7 +74,7 @@ import Testing
         let log = EventLogger { line, _ in
             if lines.withLock({ $0.isEmpty }) {
                 var opened: [Int] = []
-                while opened.isEmpty { gate.take(into: &opened, deadline: monotonicNanoseconds() + Self.second) }
+                while opened.isEmpty { gate.take(into: &opened, deadline: Instant.now + .seconds(1)) }
             }
             lines.withLock { $0.append(line) }
         }
@@ -92,7 +94,8 @@ import Testing
     @Test func whatEveryStartBringsIsNotReported() {
         let lines = Mutex<[String]>([])
         let log = EventLogger { line, _ in lines.withLock { $0.append(line.message) } }
-        let elected = NodeLogEvent.leaderElected(MemberName(id: 1, name: ""), term: 1, previous: nil, withoutLeader: 1)
+        let elected = NodeLogEvent.leaderElected(
+            MemberName(id: 1, name: ""), term: 1, previous: nil, withoutLeader: .nanoseconds(1))
         log.report(elected)
         log.report(.unfinishedWriteCut(at: "here"))
         log.started(as: 1)
@@ -111,7 +114,10 @@ import Testing
 
     @Test func timesAndSizesHaveThreeDigits() {
         #expect(
-            [0, 850, 1_500, 12_340_000, 999_999_999, 1_310_000_000, 61_000_000_000].map(LogEventLine.time)
+            [
+                .zero, .nanoseconds(850), .nanoseconds(1500), .microseconds(12_340), .nanoseconds(999_999_999),
+                .milliseconds(1310), .seconds(61),
+            ].map(LogEventLine.time)
                 == ["0ns", "850ns", "1.50µs", "12.3ms", "999ms", "1.31s", "61s"])
         #expect([512, 1_536, 3 << 30].map(LogEventLine.size) == ["512B", "1.5KiB", "3.0GiB"])
     }

@@ -1,5 +1,6 @@
 // Shared by the tests of a running node: a sink that takes the responses, and a waiter for one response.
 
+import MoonraftBase
 import MoonraftReplica
 
 @testable import MoonraftNode
@@ -20,8 +21,8 @@ final class Waiter: ResponseWaiter {
 
     func wait() -> ReplicaResponse? {
         var responses: [ReplicaResponse] = []
-        let deadline = monotonicNanoseconds() + 60_000_000_000
-        while responses.isEmpty && monotonicNanoseconds() < deadline { box.take(into: &responses, deadline: deadline) }
+        let deadline = Instant.now + .seconds(60)
+        while responses.isEmpty && Instant.now < deadline { box.take(into: &responses, deadline: deadline) }
         return responses.first
     }
 }

@@ -2,6 +2,7 @@
 // all.
 
 import Foundation
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -94,8 +95,8 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 28
         options.wal.segmentBytes = 64 << 10
-        options.replica.tickMilliseconds = 10
-        options.replica.backendIntervalMilliseconds = 1
+        options.replica.tickInterval = .milliseconds(10)
+        options.replica.backendInterval = .milliseconds(1)
         options.replica.snapshotCount = 40
         options.replica.catchUpEntries = 10
         return options
@@ -138,7 +139,7 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
                         done.post((try? backend.copy(toFile: path, compacting: false)) != nil)
                     })
                 var responses: [Bool] = []
-                done.take(into: &responses, deadline: monotonicNanoseconds() + 60_000_000_000)
+                done.take(into: &responses, deadline: Instant.now + .seconds(60))
                 #expect(responses == [true])
                 copies.append(path)
             }

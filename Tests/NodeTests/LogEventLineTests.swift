@@ -1,4 +1,5 @@
 // The level, message and fields of each line in docs/operating/reading-the-log.md, and which lines share a limit.
+import MoonraftBase
 import Testing
 
 @testable import MoonraftNode
@@ -29,22 +30,22 @@ import Testing
 
     @Test func linesAboutLeaders() {
         expect(
-            .leaderElected(ann, term: 3, previous: nameless, withoutLeader: 0),
+            .leaderElected(ann, term: 3, previous: nameless, withoutLeader: .zero),
             "info: leader elected: leader-id=a1 leader-name=n1 term#3 previous-leader-id=b2")
         expect(
-            .leaderElected(nameless, term: 4, previous: nil, withoutLeader: 212_000_000),
+            .leaderElected(nameless, term: 4, previous: nil, withoutLeader: .milliseconds(212)),
             "info: leader elected: leader-id=b2 term#4 without-leader=212ms")
-        expect(.stoodStill(2 * second), "warning: the node was paused: took=2s reason")
+        expect(.stoodStill(.nanoseconds(2 * second)), "warning: the node was paused: took=2s reason")
     }
 
     @Test func eachWayToLoseALeaderHasItsLevelAndReason() {
         let cases: [(LeaderLoss, NoteLevel, String)] = [
-            (.silent(1_310_000_000), .warning, "no heartbeat for 1.31s"),
+            (.silent(.milliseconds(1310)), .warning, "no heartbeat for 1.31s"),
             (.silent(nil), .warning, "connection to the leader was lost"),
             (.laterTerm(from: ann), .info, "n1 reported a later term"),
             (.laterTerm(from: nameless), .info, "b2 reported a later term"),
-            (.noMajority(electionTimeout: second), .error, "lost contact to the majority for 1s"),
-            (.diskStalled(3 * second), .error, "did not finish a write for 3s"),
+            (.noMajority(electionTimeout: .nanoseconds(second)), .error, "lost contact to the majority for 1s"),
+            (.diskStalled(.nanoseconds(3 * second)), .error, "did not finish a write for 3s"),
             (.handedOver(to: ann), .info, "handed over to n1"), (.removed, .warning, "removed from the cluster"),
         ]
         for (loss, level, reason) in cases {
@@ -91,16 +92,16 @@ import Testing
     @Test func linesAboutPeersAndSnapshots() {
         expect(.peerLost(nameless, reason: "reset"), "warning: peer lost: remote-peer-id=b2 reason=reset")
         expect(
-            .peerMissing(nameless, reason: "refused", since: 5 * second),
+            .peerMissing(nameless, reason: "refused", since: .nanoseconds(5 * second)),
             "warning: peer not reached yet: remote-peer-id=b2 tried-for=5s reason=refused")
         expect(
-            .peerBack(ann, after: 41_200_000_000),
+            .peerBack(ann, after: .milliseconds(41_200)),
             "info: peer back: remote-peer-id=a1 remote-peer-name=n1 away-for=41.2s")
         expect(
-            .snapshotSent(to: nameless, index: 7, bytes: 2048, entriesBehind: 9, took: second),
+            .snapshotSent(to: nameless, index: 7, bytes: 2048, entriesBehind: 9, took: .nanoseconds(second)),
             "info: snapshot sent: remote-peer-id=b2 snapshot-index#7 size=2.0KiB took=1s entries-behind#9 reason")
         expect(
-            .snapshotReceived(from: nameless, index: 7, bytes: 2048, took: second),
+            .snapshotReceived(from: nameless, index: 7, bytes: 2048, took: .nanoseconds(second)),
             "info: snapshot received: remote-peer-id=b2 snapshot-index#7 size=2.0KiB took=1s reason")
     }
 
@@ -140,15 +141,15 @@ import Testing
     @Test func linesAboutDataAndBackups() {
         for (requests, field) in [(1, ""), (2, "requests#2 ")] {
             expect(
-                .compacted(revision: 9, records: 5, requests: requests, took: second, by: .plugin),
+                .compacted(revision: 9, records: 5, requests: requests, took: .nanoseconds(second), by: .plugin),
                 "info: compacted: compact-revision#9 removed-records#5 \(field)took=1s by=a plugin")
         }
         expect(
-            .defragmented(from: 3 << 20, to: 1 << 20, took: second),
+            .defragmented(from: 3 << 20, to: 1 << 20, took: .nanoseconds(second)),
             "info: defragmented: size-before=3.0MiB size=1.0MiB took=1s")
         for (removed, field) in [(0, ""), (1, " removed-backups#1")] {
             expect(
-                .backupSaved(file: "f", revision: 9, bytes: 512, took: second, removed: removed),
+                .backupSaved(file: "f", revision: 9, bytes: 512, took: .nanoseconds(second), removed: removed),
                 "info: backup saved: file=f revision#9 size=512B took=1s\(field)")
         }
         expect(.backupFailed(directory: "d", reason: "full"), "error: backup failed: folder=d reason=full")
@@ -161,15 +162,18 @@ import Testing
 
     @Test func linesAboutSlowWork() {
         let times = "took=2s expected-duration=1s"
-        expect(.slowSync(took: 2 * second, limit: second), "warning: slow disk: operation=wal_sync \(times) advice")
         expect(
-            .slowCommit(took: 2 * second, limit: second), "warning: slow disk: operation=backend_commit \(times) advice"
+            .slowSync(took: .nanoseconds(2 * second), limit: .nanoseconds(second)),
+            "warning: slow disk: operation=wal_sync \(times) advice")
+        expect(
+            .slowCommit(took: .nanoseconds(2 * second), limit: .nanoseconds(second)),
+            "warning: slow disk: operation=backend_commit \(times) advice"
         )
         expect(
-            .slowApply(entries: 3, through: 9, took: 2 * second, limit: second),
+            .slowApply(entries: 3, through: 9, took: .nanoseconds(2 * second), limit: .nanoseconds(second)),
             "warning: slow apply: entries#3 applied-index#9 \(times)")
         expect(
-            .slowRecovery(took: 6 * second, entries: 3, revision: 9),
+            .slowRecovery(took: .nanoseconds(6 * second), entries: 3, revision: 9),
             "warning: slow recovery: took=6s replayed-entries#3 revision#9")
     }
 
@@ -178,7 +182,7 @@ import Testing
         request.method = "M"
         request.client = "x"
         request.status = "OK"
-        request.took = 9
+        request.took = .nanoseconds(9)
         expect(.slowRequest(request), "warning: slow request: method=M remote=x status=OK took=9ns")
         request.key = [0x61]
         request.rangeEnd = [0x62]
@@ -186,10 +190,10 @@ import Testing
         request.keys = 0
         request.requestBytes = 1
         request.responseBytes = 2
-        request.steps.queue = 3
-        request.steps.log = 4
-        request.steps.confirm = 5
-        request.steps.read = 6
+        request.steps.queue = .nanoseconds(3)
+        request.steps.log = .nanoseconds(4)
+        request.steps.confirm = .nanoseconds(5)
+        request.steps.read = .nanoseconds(6)
         request.steps.lackedLeader = true
         expect(
             .slowRequest(request),
@@ -200,7 +204,7 @@ import Testing
     @Test func valuesChangeTheirFormExactlyAtTheirLimits() {
         let times: [UInt64] = [999, 1000, 1_050, 9_990, 10_100, 99_900, 100_900, 1_000_000, second]
         #expect(
-            times.map(LogEventLine.time) == [
+            times.map { LogEventLine.time(.nanoseconds($0)) } == [
                 "999ns", "1µs", "1.05µs", "9.99µs", "10.1µs", "99.9µs", "100µs", "1ms", "1s",
             ])
         let sizes: [Int64] = [1023, 1024, 1_048_575, 1_048_576, 1_073_741_824]
@@ -212,28 +216,37 @@ import Testing
     // MARK: Limits
 
     @Test func goodAndBadNewsShareALimitAndNothingElseDoes() {
-        func member(_ id: UInt64) -> Member { Member(id: id, name: "", peerURLs: [], clientURLs: []) }
+        func member(_ id: UInt64) -> Member { Member(id: MemberID(id), name: "", peerURLs: [], clientURLs: []) }
         func rejection(_ user: String, _ method: String) -> NodeLogEvent {
             .requestRejected(RejectedRequest(method: method, user: user, key: [], rangeEnd: [], rule: "", client: ""))
         }
         let groups: [[NodeLogEvent]] = [
-            [.leaderElected(ann, term: 1, previous: nil, withoutLeader: 0), .leaderLost(nameless, term: 2, .removed)],
+            [
+                .leaderElected(ann, term: 1, previous: nil, withoutLeader: .zero),
+                .leaderLost(nameless, term: 2, .removed),
+            ],
             [.alarmRaised(.noSpace, ann, by: .plugin, use: nil), .alarmCleared(.noSpace, ann, by: .plugin)],
             [.alarmCleared(.corrupt, ann, by: .plugin)], [.alarmCleared(.corrupt, nameless, by: .plugin)],
             [.memberAdded(member(1), by: .plugin), .memberRemoved(member(1), by: .plugin)],
-            [.memberAdded(member(2), by: .plugin)], [.peerBack(nameless, after: 1)],
-            [.peerLost(ann, reason: ""), .peerMissing(ann, reason: "", since: 1), .peerBack(ann, after: 1)],
-            [.snapshotSent(to: ann, index: 1, bytes: 1, entriesBehind: 1, took: 1)],
-            [.snapshotSent(to: nameless, index: 1, bytes: 1, entriesBehind: 1, took: 1)],
+            [.memberAdded(member(2), by: .plugin)], [.peerBack(nameless, after: .nanoseconds(1))],
             [
-                .backupSaved(file: "", revision: 1, bytes: 1, took: 1, removed: 0),
+                .peerLost(ann, reason: ""), .peerMissing(ann, reason: "", since: .nanoseconds(1)),
+                .peerBack(ann, after: .nanoseconds(1)),
+            ],
+            [.snapshotSent(to: ann, index: 1, bytes: 1, entriesBehind: 1, took: .nanoseconds(1))],
+            [.snapshotSent(to: nameless, index: 1, bytes: 1, entriesBehind: 1, took: .nanoseconds(1))],
+            [
+                .backupSaved(file: "", revision: 1, bytes: 1, took: .nanoseconds(1), removed: 0),
                 .backupFailed(directory: "", reason: ""),
             ],
-            [.backupsOfOtherData(directory: "", count: 1, newest: "")], [.stoodStill(1)],
-            [.slowSync(took: 1, limit: 1)], [.slowCommit(took: 1, limit: 1)], [.slowRequest(SlowRequest())],
-            [.slowApply(entries: 1, through: 1, took: 1, limit: 1)], [rejection("u", "a"), rejection("u", "b")],
+            [.backupsOfOtherData(directory: "", count: 1, newest: "")], [.stoodStill(.nanoseconds(1))],
+            [.slowSync(took: .nanoseconds(1), limit: .nanoseconds(1))],
+            [.slowCommit(took: .nanoseconds(1), limit: .nanoseconds(1))], [.slowRequest(SlowRequest())],
+            [.slowApply(entries: 1, through: 1, took: .nanoseconds(1), limit: .nanoseconds(1))],
+            [rejection("u", "a"), rejection("u", "b")],
             [rejection("v", "a")], [.note(.info, "a")], [.note(.info, "b")], [.pluginsProposed(set: 1, by: .plugin)],
-            [.usersChanged(AuthChange(kind: .authEnable), by: .plugin)], [.defragmented(from: 2, to: 1, took: 1)],
+            [.usersChanged(AuthChange(kind: .authEnable), by: .plugin)],
+            [.defragmented(from: 2, to: 1, took: .nanoseconds(1))],
         ]
         for group in groups { #expect(Set(group.map(\.topic)).count == 1, "\(group)") }
         #expect(Set(groups.joined().map(\.topic)).count == groups.count)
@@ -243,48 +256,52 @@ import Testing
         var limit = LogEventBudget()
         var decisions: [String] = []
         for number in 1...13 as ClosedRange<UInt64> {
-            decisions.append("\(limit.decide(.stoodStill(number), now: number * second))")
+            decisions.append(
+                "\(limit.decide(.stoodStill(.nanoseconds(number)), now: Instant(nanoseconds: number * second)))")
         }
         #expect(decisions.prefix(10).allSatisfy { $0 == "report" })
         #expect(decisions.dropFirst(10) == [true, false, false].map { "leaveOut(isFirst: \($0))" }[...])
-        _ = limit.decide(.note(.info, "a"), now: 5 * second, hasRoom: false)
-        #expect(limit.nextEnd == 61 * second)
-        #expect(limit.endPeriods(now: 61 * second - 1).isEmpty)
+        _ = limit.decide(.note(.info, "a"), now: Instant(nanoseconds: 5 * second), hasRoom: false)
+        #expect(limit.nextEnd?.nanoseconds == 61 * second)
+        #expect(limit.endPeriods(now: Instant(nanoseconds: 61 * second - 1)).isEmpty)
 
-        let lines = limit.endPeriods(now: 65 * second).map {
+        let lines = limit.endPeriods(now: Instant(nanoseconds: 65 * second)).map {
             text(LogEventLine($0.event).speaking(forOthers: $0.others, age: $0.age), omitting: ["reason"])
         }
         #expect(
             lines == [
                 "info: a: left-out#0 age=60s", "warning: the node was paused: took=13ns reason left-out#2 age=52s",
             ])
-        #expect(limit.nextEnd == nil)
+        #expect(limit.nextEnd?.nanoseconds == nil)
     }
 
     @Test func beyondAThousandTopicsNewOnesShareALimitUntilOldOnesEnd() {
         var limit = LogEventBudget()
-        func reported(_ ids: ClosedRange<UInt64>, at now: UInt64) -> Int {
+        func reported(_ ids: ClosedRange<MemberID>, at now: Instant) -> Int {
             ids.count { id in
-                if case .report = limit.decide(.peerBack(MemberName(id: id, name: ""), after: 1), now: now) {
+                if case .report = limit.decide(
+                    .peerBack(MemberName(id: id, name: ""), after: .nanoseconds(1)), now: now)
+                {
                     true
                 } else {
                     false
                 }
             }
         }
-        #expect(reported(1...1030, at: 0) == 1010)
-        #expect(reported(2001...2030, at: 60 * second) == 30)
+        #expect(reported(1...1030, at: .distantPast) == 1010)
+        #expect(reported(2001...2030, at: Instant(nanoseconds: 60 * second)) == 30)
     }
 
     @Test func linesCarryTheMemberOnceItHasStarted() {
         let lines = Noted<String>()
         let log = EventLogger { line, member in lines.add("\(line.message) \(member)") }
         let ordinary: [NodeLogEvent] = [
-            .leaderLost(ann, term: 1, .removed), .stoodStill(1), .peerLost(ann, reason: ""), .peerBack(ann, after: 1),
+            .leaderLost(ann, term: 1, .removed), .stoodStill(.nanoseconds(1)), .peerLost(ann, reason: ""),
+            .peerBack(ann, after: .nanoseconds(1)),
         ]
         for event in ordinary { log.report(event) }
         log.started(as: 7)
-        log.report(.peerBack(ann, after: 1))
+        log.report(.peerBack(ann, after: .nanoseconds(1)))
         log.finish(atMost: 60_000)
         #expect(lines.all == ["peer back 7"])
     }

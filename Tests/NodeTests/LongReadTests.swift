@@ -1,5 +1,6 @@
 // A consumer that hangs in the middle of a copy must not keep the database from reusing its pages.
 import Foundation
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStorage
 import Testing
@@ -31,9 +32,9 @@ import Testing
         let error = #expect(throws: BackendError.self) {
             try BackendStream.copy(backend, purpose: "backup") { _, _ in
                 // The consumer does not return while all this happens.
-                #expect(backend.enforceReadLimits(now: 0).isEmpty)
+                #expect(backend.enforceReadLimits(now: .distantPast).isEmpty)
                 for _ in 0..<4 { #expect((try? rewrite()) ?? 0 > 4 << 20) }
-                #expect(backend.enforceReadLimits(now: 31_000_000_000).map(\.limit) == [limit])
+                #expect(backend.enforceReadLimits(now: .distantPast + .seconds(31)).map(\.limit) == [limit])
                 isReleased = (try? waitFor { try rewrite() < 1 << 20 }) != nil
             }
         }
@@ -43,7 +44,7 @@ import Testing
     }
 
     @Test func workThatHangsIsAbandonedAndOnlySoManyThreadsAre() throws {
-        let workers = DirectoryWorkers(timeoutNanoseconds: 20_000_000)
+        let workers = DirectoryWorkers(timeout: .milliseconds(20))
         let directory = DispatchSemaphore(value: 0)
         let continued = Noted<Bool>()
         for _ in 0..<DirectoryWorkers.maxThreads {

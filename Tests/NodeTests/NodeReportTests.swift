@@ -64,7 +64,7 @@ import Testing
                 status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed),
                 status.term.load(ordering: .relaxed), status.leader.load(ordering: .relaxed),
             ]
-            #expect(position == [index, index, term, observed.node.memberID])
+            #expect(position == [index, index, term, observed.node.memberID.rawValue])
             #expect(status.applyDurations[.put, succeeded: true].snapshot.counts.reduce(0, +) == 5)
             #expect(status.applyDurations[.compact, succeeded: false].snapshot.counts.reduce(0, +) == 1)
             let written = status.walBytesWritten.load(ordering: .relaxed)
@@ -79,7 +79,7 @@ import Testing
         let durations = ApplyDurations()
         durations.observe(
             [entry(.put), entry(nil), entry(.put), entry(.put, .noSpace), entry(.importData)],
-            nanoseconds: 5_000_000_000)
+            took: .seconds(5))
         var seconds: [String: Double] = [:]
         for kind in Command.Kind.allCases {
             for succeeded in [true, false] where durations[kind, succeeded: succeeded].snapshot.sumSeconds > 0 {
@@ -105,12 +105,12 @@ import Testing
             for event in observed.events {
                 if case .lease(let lease) = event { leases.append(lease) }
                 if case .compaction(let revision) = event { compactions.append(revision) }
-                if case .leader(let member, let term) = event { leader = [member, term] }
+                if case .leader(let member, let term) = event { leader = [member.rawValue, term] }
             }
             #expect(leases.map(\.kind) == [.granted, .granted, .revoked, .expired])
             #expect(leases.map(\.id) == [7, 8, 7, 8] && leases.map(\.timeToLiveSeconds) == [700, 800, 0, 0])
             #expect(compactions == [2])
-            #expect(leader == [observed.node.memberID, 2])
+            #expect(leader == [observed.node.memberID.rawValue, 2])
         }
     }
 
@@ -155,10 +155,10 @@ import Testing
         }
     }
 
-    @Test func slowWorkIsReportedInNanosecondsAndPublishedInMicroseconds() throws {
+    @Test func slowWorkIsReportedAndPublished() throws {
         var options = directory.options
-        options.slowDiskNanoseconds = 1
-        options.slowApplyNanoseconds = 2
+        options.slowDiskTime = .nanoseconds(1)
+        options.slowApplyTime = .nanoseconds(2)
         var stopped: ObservedNode?
         try ObservedNode.run(in: directory, options) { observed in
             try observed.put("a")
@@ -166,16 +166,16 @@ import Testing
             stopped = observed
         }
         let observed = try #require(stopped)
-        var reported: [String: [UInt64]] = [:]
+        var reported: [String: [Duration]] = [:]
         for logEvent in observed.logEvents.all {
             switch logEvent {
-            case .slowSync(let took, limit: 1): reported["wal_sync", default: []].append(took / 1000)
-            case .slowCommit(let took, limit: 1): reported["backend_commit", default: []].append(took / 1000)
-            case .slowApply(_, _, let took, limit: 2): reported["apply", default: []].append(took / 1000)
+            case .slowSync(let took, limit: .nanoseconds(1)): reported["wal_sync", default: []].append(took)
+            case .slowCommit(let took, limit: .nanoseconds(1)): reported["backend_commit", default: []].append(took)
+            case .slowApply(_, _, let took, limit: .nanoseconds(2)): reported["apply", default: []].append(took)
             default: break
             }
         }
-        var published: [String: [UInt64]] = [:]
+        var published: [String: [Duration]] = [:]
         for event in observed.events {
             if case .slowDisk(let kind, let time) = event { published[kind.rawValue, default: []].append(time) }
             if case .slowApply(_, let time) = event { published["apply", default: []].append(time) }

@@ -1,5 +1,6 @@
 // How a node finds its place in a cluster, and the starts that it rejects.
 import Foundation
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage
@@ -113,7 +114,7 @@ import Testing
     }
 
     @Test func aRemovedMemberDoesNotStart() throws {
-        var id: NodeID = 0
+        var id: MemberID = 0
         try ObservedNode.run(in: directory) { id = $0.node.memberID }
         do {
             let backend = try Backend(
@@ -130,7 +131,7 @@ import Testing
         }
         #expect(
             rejection(directory.options).contains(
-                "from the cluster, and cannot return with the id \(String(id, radix: 16))"))
+                "from the cluster, and cannot return with the id \(id)"))
     }
 
     @Test func aStartRemovesSnapshotsThatACrashLeftBehind() throws {
@@ -156,7 +157,7 @@ import Testing
 
     // MARK: Hello messages
 
-    private var pair: (options: NodeOptions, other: NodeID) {
+    private var pair: (options: NodeOptions, other: MemberID) {
         var options = directory.options
         options.initialMembers.append(("other", ["http://other"]))
         return (options, Identity.memberID(peerURLs: ["http://other"], token: options.clusterToken))
@@ -190,7 +191,7 @@ import Testing
 
     @Test func aStopRejectsWhatStillWaits() throws {
         var options = pair.options
-        options.replica.tickMilliseconds = 600_000
+        options.replica.tickInterval = .seconds(600)
         let responses = Noted<ReplicaResponse>()
         try ObservedNode.run(in: directory, options) { observed in
             #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: responses))

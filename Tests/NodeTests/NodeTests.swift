@@ -3,6 +3,7 @@
 // own.
 
 import Foundation
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -17,8 +18,8 @@ private func open(_ directory: String) throws -> Node {
     options.initialMembers = [("default", ["http://localhost:2380"])]
     options.backend.mapBytes = 1 << 30
     options.wal.segmentBytes = 1 << 20
-    options.replica.tickMilliseconds = 10
-    options.replica.backendIntervalMilliseconds = 10
+    options.replica.tickInterval = .milliseconds(10)
+    options.replica.backendInterval = .milliseconds(10)
     let node = try Node(options: options) { message in fatalError(message) }
     node.start(sinks: [CollectingSink()])
     #expect(node.waitUntilReady(seconds: 10))
@@ -75,7 +76,7 @@ private func withDirectory(_ body: (String) throws -> Void) throws {
     }
 }
 
-private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
+private func proposal(_ waiter: Waiter?, _ since: Instant) -> QueuedProposal {
     QueuedProposal(proposal: Proposal(entry: [], waiter: waiter), since: since)
 }
 
@@ -83,9 +84,9 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     var queue = WaiterQueue()
     let first = Waiter()
     let second = Waiter()
-    queue.append(index: 5, term: 2, proposal(first, 10))
-    queue.append(index: 6, term: 2, proposal(nil, 10))
-    queue.append(index: 7, term: 2, proposal(second, 20))
+    queue.append(index: 5, term: 2, proposal(first, Instant(nanoseconds: 10)))
+    queue.append(index: 6, term: 2, proposal(nil, Instant(nanoseconds: 10)))
+    queue.append(index: 7, term: 2, proposal(second, Instant(nanoseconds: 20)))
     var lost = 0
     #expect(queue.take(index: 4, term: 2) { _ in lost += 1 } == nil)
     #expect(queue.take(index: 5, term: 2) { _ in lost += 1 }?.proposal.waiter === first)
@@ -97,11 +98,11 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
 
 @Test func waitersThatWaitTooLongGetOneResponse() {
     var queue = WaiterQueue()
-    queue.append(index: 1, term: 1, proposal(Waiter(), 10))
-    queue.append(index: 2, term: 1, proposal(Waiter(), 20))
+    queue.append(index: 1, term: 1, proposal(Waiter(), Instant(nanoseconds: 10)))
+    queue.append(index: 2, term: 1, proposal(Waiter(), Instant(nanoseconds: 20)))
     var expired = 0
-    queue.expire(before: 15) { _ in expired += 1 }
-    queue.expire(before: 15) { _ in expired += 1 }
+    queue.expire(before: Instant(nanoseconds: 15)) { _ in expired += 1 }
+    queue.expire(before: Instant(nanoseconds: 15)) { _ in expired += 1 }
     #expect(expired == 1)
     #expect(queue.take(index: 1, term: 1) { _ in } == nil)
     #expect(queue.take(index: 2, term: 1) { _ in } != nil)
@@ -113,17 +114,17 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     #expect(!mailbox.offer(3))
     mailbox.post(4)
     var items: [Int] = []
-    mailbox.take(into: &items, deadline: 0)
+    mailbox.take(into: &items, deadline: .distantPast)
     #expect(items == [1, 2, 4])
     let thread = OwnedThread(name: "producer") {
         usleep(20_000)
         mailbox.post(5)
     }
     items = []
-    let start = monotonicNanoseconds()
-    mailbox.take(into: &items, deadline: start + 5_000_000_000)
+    let start = Instant.now
+    mailbox.take(into: &items, deadline: start + .seconds(5))
     #expect(items == [5])
-    #expect(monotonicNanoseconds() - start < 2_000_000_000)
+    #expect(Instant.now - start < .seconds(2))
     thread.join()
 }
 
@@ -131,11 +132,11 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     let mailbox = Mailbox<Int>(capacity: 8)
     // An item that is not urgent does not end a nap, but it does end a sleep.
     #expect(mailbox.offer(1, urgent: false))
-    var start = monotonicNanoseconds()
-    mailbox.nap(until: start + 30_000_000)
-    #expect(monotonicNanoseconds() - start >= 30_000_000)
+    var start = Instant.now
+    mailbox.nap(until: start + .milliseconds(30))
+    #expect(Instant.now - start >= .milliseconds(30))
     var items: [Int] = []
-    mailbox.take(into: &items, deadline: start + 5_000_000_000)
+    mailbox.take(into: &items, deadline: start + .seconds(5))
     #expect(items == [1])
     for urgent in [true, false] {
         let thread = OwnedThread(name: "producer") {
@@ -143,26 +144,27 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
             _ = mailbox.offer(2, urgent: urgent)
         }
         items = []
-        start = monotonicNanoseconds()
-        if urgent { mailbox.nap(until: start + 5_000_000_000) }
-        mailbox.take(into: &items, deadline: start + 5_000_000_000)
+        start = Instant.now
+        if urgent { mailbox.nap(until: start + .seconds(5)) }
+        mailbox.take(into: &items, deadline: start + .seconds(5))
         #expect(items == [2])
-        #expect(monotonicNanoseconds() - start < 2_000_000_000)
+        #expect(Instant.now - start < .seconds(2))
         thread.join()
     }
     // If an urgent item is already there, there is nothing to wait for.
     mailbox.post(3)
-    start = monotonicNanoseconds()
-    mailbox.nap(until: start + 5_000_000_000)
-    #expect(monotonicNanoseconds() - start < 2_000_000_000)
+    start = Instant.now
+    mailbox.nap(until: start + .seconds(5))
+    #expect(Instant.now - start < .seconds(2))
 }
 
 @Test(arguments: [UInt64(30), 60, 600]) func periodicCompactionKeepsAPeriod(minutes: UInt64) throws {
-    var compactor = AutoCompactor(.periodic(milliseconds: minutes * 60_000), now: 0)
+    var compactor = AutoCompactor(.periodic(.seconds(60 * minutes)), now: .distantPast)
     var compacted: [Int64] = []
     // One revision a minute.
     for now in 0...3 * minutes {
-        guard let target = compactor.tick(now: now * 60_000, currentRevision: Int64(now) + 1) else { continue }
+        let time = Instant.distantPast + .seconds(60 * now)
+        guard let target = compactor.tick(now: time, currentRevision: Int64(now) + 1) else { continue }
         let kept = Int64(now) + 1 - target
         #expect(kept >= minutes && kept <= minutes + 6, "after \(now) minutes")
         compacted.append(target)
@@ -174,7 +176,7 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     var compactor = QuotaCompactor(QuotaCompaction(percent: 90, retention: 100))
     func tick(_ seconds: UInt64, used: Int64, revision: Int64, compacted: Int64 = -1) -> Int64? {
         compactor.tick(
-            now: seconds * 1000, usedBytes: used, quotaBytes: 1000, currentRevision: revision,
+            now: .distantPast + .seconds(seconds), usedBytes: used, quotaBytes: 1000, currentRevision: revision,
             compactRevision: compacted)
     }
     #expect(tick(1, used: 899, revision: 5000) == nil)
@@ -185,13 +187,14 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     #expect(tick(15, used: 900, revision: 5500, compacted: 4900) == 5400)
     var off = QuotaCompactor(QuotaCompaction())
     #expect(
-        off.tick(now: 0, usedBytes: 1000, quotaBytes: 1000, currentRevision: 99_999, compactRevision: -1) == nil)
+        off.tick(now: .distantPast, usedBytes: 1000, quotaBytes: 1000, currentRevision: 99_999, compactRevision: -1)
+            == nil)
 }
 
 @Test func revisionCompactionKeepsTheLastRevisions() {
-    var compactor = AutoCompactor(.revision(retention: 10), now: 0)
-    #expect(compactor.tick(now: 1000, currentRevision: 100) == nil)
-    #expect(compactor.tick(now: 300_000, currentRevision: 100) == 90)
-    #expect(compactor.tick(now: 600_000, currentRevision: 100) == nil, "nothing new to compact")
-    #expect(compactor.tick(now: 900_000, currentRevision: 105) == 95)
+    var compactor = AutoCompactor(.revision(retention: 10), now: .distantPast)
+    #expect(compactor.tick(now: .distantPast + .seconds(1), currentRevision: 100) == nil)
+    #expect(compactor.tick(now: .distantPast + .seconds(300), currentRevision: 100) == 90)
+    #expect(compactor.tick(now: .distantPast + .seconds(600), currentRevision: 100) == nil, "nothing new to compact")
+    #expect(compactor.tick(now: .distantPast + .seconds(900), currentRevision: 105) == 95)
 }

@@ -1,5 +1,6 @@
 // A node in a directory of its own, with everything that it reports: log events, bus events and calls to the transport.
 import Foundation
+import MoonraftBase
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -25,7 +26,7 @@ final class TemporaryDirectory: Sendable {
         options.ownPeerURLs = ["http://default"]
         options.backend.mapBytes = 64 << 20
         options.wal.segmentBytes = 256 << 10
-        options.replica.requestTimeoutMilliseconds = 600_000
+        options.replica.requestTimeout = .seconds(600)
         return options
     }
 
@@ -41,9 +42,9 @@ final class TemporaryDirectory: Sendable {
 
 /// Waits for work of another thread. The limit is only there to end a test that fails.
 func waitFor(sourceLocation: SourceLocation = #_sourceLocation, _ isDone: () throws -> Bool) throws {
-    let deadline = monotonicNanoseconds() + 60_000_000_000
+    let deadline = Instant.now + .seconds(60)
     while try !isDone() {
-        try #require(monotonicNanoseconds() < deadline, "it never happened", sourceLocation: sourceLocation)
+        try #require(Instant.now < deadline, "it never happened", sourceLocation: sourceLocation)
         usleep(1_000)
     }
 }
@@ -63,15 +64,15 @@ extension Noted: ResponseWaiter where Value == ReplicaResponse {
 
 /// A transport that sends nothing.
 final class NotedLinks: PeerLinks {
-    let members = Noted<(ids: [NodeID], removed: [NodeID])>()
+    let members = Noted<(ids: [MemberID], removed: [MemberID])>()
     let responses = Noted<(handshake: UInt64, rejection: HandshakeRejection?)>()
     let peerInfos = Noted<PeerInfo>()
 
     func send(_ messages: [PeerMessage]) {}
     func sendHello(as peerInfo: PeerInfo) { peerInfos.add(peerInfo) }
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?) { responses.add((handshake, rejection)) }
-    func disconnect(_ peer: NodeID) {}
-    func setMembers(_ members: [Member], removed: [NodeID]) { self.members.add((members.map(\.id), removed)) }
+    func disconnect(_ peer: MemberID) {}
+    func setMembers(_ members: [Member], removed: [MemberID]) { self.members.add((members.map(\.id), removed)) }
     func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
     ) {

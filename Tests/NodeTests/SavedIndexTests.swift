@@ -1,6 +1,7 @@
 // A start takes the index of the last stop only if it is whole and belongs to the database.
 
 import Foundation
+import MoonraftBase
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftReplica
@@ -24,7 +25,7 @@ import Testing
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 30
         options.wal.segmentBytes = 1 << 20
-        options.replica.tickMilliseconds = 10
+        options.replica.tickInterval = .milliseconds(10)
         options.savedIndexRecords = 3
         return options
     }
@@ -138,7 +139,7 @@ import Testing
         node.start(sinks: [CollectingSink()])
         defer { node.stop() }
         var events: [NodeLogEvent] = []
-        box.take(into: &events, deadline: monotonicNanoseconds() + 60_000_000_000)
+        box.take(into: &events, deadline: Instant.now + .seconds(60))
         #expect(node.usesSavedIndex)
         return events.first
     }

@@ -1,5 +1,6 @@
 // The thread that makes scheduled backups, on a running node, and the exact limits of its plan.
 import Foundation
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -29,7 +30,7 @@ import Testing
 
     @Test func aBackupHasEveryWriteAndRemovesOnlyWhatIsItsOwn() throws {
         var options = directory.options
-        options.replica.backendIntervalMilliseconds = 3_600_000
+        options.replica.backendInterval = .seconds(3600)
         try ObservedNode.run(in: directory, options) { observed in
             let node = observed.node
             for key in ["a", "b", "c", "d"] { try observed.put(key) }
@@ -68,9 +69,9 @@ import Testing
             #expect(report.revision == 5 && report.totalKeys == 4)
             let counted = thread.statistics
             #expect(counted.lastTime == made.time && counted.lastBytes == report.totalBytes)
-            #expect(counted.successes == 1 && counted.failures == 0 && counted.lastNanoseconds > 0)
+            #expect(counted.successes == 1 && counted.failures == 0 && counted.lastDuration > .zero)
             let saved = NodeLogEvent.backupSaved(
-                file: path, revision: 5, bytes: report.totalBytes, took: counted.lastNanoseconds, removed: 2)
+                file: path, revision: 5, bytes: report.totalBytes, took: counted.lastDuration, removed: 2)
             let others = NodeLogEvent.backupsOfOtherData(
                 directory: directory.path + "/backups", count: 2, newest: name(90, by: other))
             #expect(observed.logEvents.all.filter { $0.topic.kind == .backup } == [saved, others])
@@ -159,7 +160,7 @@ import Testing
 
     @Test func newsLastsUntilItsMemberReplacesItOrLeaves() {
         let shared = SharedBackups()
-        for member in 1...3 as ClosedRange<UInt64> { shared.received(["\(member) f"], from: member, at: 100) }
+        for member in 1...3 as ClosedRange<MemberID> { shared.received(["\(member) f"], from: member, at: 100) }
         shared.received(["50 f"], from: 1, at: 100)
         shared.keep([1, 2])
         #expect(shared.news.map(\.time).sorted() == [2, 50] && shared.news.map(\.history) == [15, 15])

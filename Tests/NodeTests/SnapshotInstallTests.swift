@@ -2,6 +2,7 @@
 // together.
 
 import Foundation
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -65,7 +66,7 @@ import Testing
 
     private func thread(_ backend: Backend) -> BackendThread {
         BackendThread(
-            backend: backend, slowNanoseconds: 1_000_000_000, status: NodeStatus(),
+            backend: backend, slowTime: .seconds(1), status: NodeStatus(),
             fatal: { fatalError($0) }, onCommitted: { _ in }, onSlow: { _ in })
     }
 
@@ -132,7 +133,7 @@ import Testing
         let installed = Mailbox<InstalledSnapshot>(capacity: 1)
         thread.install(file: file, store: store.configuration) { installed.post($0) }
         var arrived: [InstalledSnapshot] = []
-        installed.take(into: &arrived, deadline: monotonicNanoseconds() + 20_000_000_000)
+        installed.take(into: &arrived, deadline: Instant.now + .seconds(20))
         let taken = try #require(arrived.first)
         #expect(!FileManager.default.fileExists(atPath: file))
         // The new file is in place, and readers still get the old state.
@@ -144,7 +145,7 @@ import Testing
         progress.isStopped.store(true, ordering: .releasing)
         for reader in readers { reader.join() }
         var seen: [(old: Int, new: Int)] = []
-        results.take(into: &seen, deadline: 0)
+        results.take(into: &seen, deadline: .distantPast)
         #expect(seen.count == 2 && seen.allSatisfy { $0.old > 0 && $0.new > 0 })
 
         #expect(followerMachine.appliedIndex == 500)

@@ -1,6 +1,7 @@
 // Backups: the contents of a copy, damaged copies, restoring a copy; and a member that continues alone.
 
 import Foundation
+import MoonraftBase
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -30,8 +31,8 @@ private func options(_ directory: String) -> NodeOptions {
     options.initialMembers = [("default", ["http://localhost:2380"])]
     options.backend.mapBytes = 1 << 30
     options.wal.segmentBytes = 1 << 20
-    options.replica.tickMilliseconds = 10
-    options.replica.backendIntervalMilliseconds = 10
+    options.replica.tickInterval = .milliseconds(10)
+    options.replica.backendInterval = .milliseconds(10)
     return options
 }
 
@@ -71,7 +72,7 @@ private func save(_ node: Node, to path: String) throws {
     let done = Mailbox<Backend>(capacity: 1)
     #expect(node.onBackend { done.post($0) })
     var found: [Backend] = []
-    done.take(into: &found, deadline: monotonicNanoseconds() + 60_000_000_000)
+    done.take(into: &found, deadline: Instant.now + .seconds(60))
     let backend = try #require(found.first)
     while try backend.committedIndex() < target { usleep(1000) }
     let copy = try BackendCopy(of: backend, in: node.snapshotDirectory)
@@ -482,7 +483,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         let reader = try backend.makeReader()
         try reader.renew()
         let other = Identity.memberID(peerURLs: newMembers[1].peerURLs, token: "fresh")
-        #expect(try reader.get(.membersRemoved, hex: other) == Array("removed".utf8))
+        #expect(try reader.get(.membersRemoved, hex: other.rawValue) == Array("removed".utf8))
         #expect(try reader.storedMeta()?.forcedMembershipIndex == 6)
     }
 

@@ -62,7 +62,7 @@ import Testing
 
     @Test func aBackupCountsTheEntriesThatOnlyTheLogHas() throws {
         var options = directory.options
-        options.replica.backendIntervalMilliseconds = 3_600_000
+        options.replica.backendInterval = .seconds(3600)
         let old = directory.path + "/old.mdb"
         let database = options.dataDirectory + "/member/db/data.mdb"
         try ObservedNode.run(in: directory, options) { _ in }

@@ -2,6 +2,7 @@
 
 import Foundation
 import Glibc
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -36,9 +37,9 @@ private final class CountingSink: ResponseSink {
     }
 
     func wait(for wanted: Int, seconds: Int) -> Bool {
-        let deadline = monotonicNanoseconds() + UInt64(seconds) * 1_000_000_000
+        let deadline = Instant.now + .seconds(seconds)
         while count.load(ordering: .acquiring) < wanted {
-            if monotonicNanoseconds() > deadline { return false }
+            if Instant.now > deadline { return false }
             usleep(500)
         }
         return true
@@ -94,7 +95,7 @@ private func put(_ key: String) -> [UInt8] {
     let threads = 4
     let requests = 3_000
     let sinks = (0..<threads).map { _ in CountingSink() }
-    try withNode(sinks, { $0.replica.tickMilliseconds = 60_000 }) { node in
+    try withNode(sinks, { $0.replica.tickInterval = .seconds(60) }) { node in
         let workers = (0..<threads).map { index in
             OwnedThread(name: "asker \(index)") {
                 let round = Round()
@@ -119,7 +120,7 @@ private func put(_ key: String) -> [UInt8] {
 /// A single request goes through consensus, log and store on the thread that brought it.
 @Test func aLoneRequestStaysOnItsThread() throws {
     let sink = CountingSink()
-    try withNode([sink], { $0.replica.tickMilliseconds = 60_000 }) { node in
+    try withNode([sink], { $0.replica.tickInterval = .seconds(60) }) { node in
         let round = Round()
         // After a slow sync, the log's thread continues the work. So this tries until the disk is quick for a while.
         var inARow = 0
@@ -159,8 +160,8 @@ private func put(_ key: String) -> [UInt8] {
     let sink = CountingSink()
     let loop = TestLoop()
     let rarely: (inout NodeOptions) -> Void = {
-        $0.replica.tickMilliseconds = 60_000
-        $0.replica.backendIntervalMilliseconds = 60_000
+        $0.replica.tickInterval = .seconds(60)
+        $0.replica.backendInterval = .seconds(60)
     }
     try withNode([sink], loop: loop, rarely) { node in
         let round = Round()
@@ -190,15 +191,15 @@ private func put(_ key: String) -> [UInt8] {
     try withNode(
         [sink],
         {
-            $0.replica.tickMilliseconds = 60_000
-            $0.replica.backendIntervalMilliseconds = 200
+            $0.replica.tickInterval = .seconds(60)
+            $0.replica.backendInterval = .milliseconds(200)
         }
     ) { node in
         let round = Round()
         func isCommitted() -> Bool {
-            let deadline = monotonicNanoseconds() + 20_000_000_000
+            let deadline = Instant.now + .seconds(20)
             while node.status.pendingBytes.load(ordering: .relaxed) > 0 {
-                if monotonicNanoseconds() > deadline { return false }
+                if Instant.now > deadline { return false }
                 usleep(1_000)
             }
             return true

@@ -1,4 +1,5 @@
 // Who is let in and with which code the others are rejected, and the exact limits of queues and retries.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import NIOCore
@@ -10,7 +11,7 @@ import Testing
 
 @Suite struct AdmissionRuleTests {
     /// What member 2, of release 0.2.0, says to member 1; nil if it lets it in. Member 7 was removed.
-    private func code(_ purpose: PeerPurpose = .messages, target: NodeID = 2, _ change: (inout PeerIdentity) -> Void)
+    private func code(_ purpose: PeerPurpose = .messages, target: MemberID = 2, _ change: (inout PeerIdentity) -> Void)
         -> RejectionCode?
     {
         var sender = identity(1)
@@ -121,7 +122,8 @@ import Testing
             loop: MultiThreadedEventLoopGroup.singleton.next(), identity: identity(1), configuration: .init(),
             inbox: RecordingInbox(cluster: ClusterDescription(clusterID: 1, members: [], version: "")),
             queues: PeerQueues(.init()), disk: .singleton, snapshotDirectory: "")
-        let waits = [0, 1, 2, 5, 6, 1000].map { context.retryDelay(failures: $0).nanoseconds / 1_000_000 }
-        #expect(waits == [50, 100, 200, 1600, 2000, 2000])
+        var backoff = context.retryBackoff
+        let waits = (0..<8).map { _ in backoff.next().wholeMilliseconds }
+        #expect(waits == [50, 100, 200, 400, 800, 1600, 2000, 2000])
     }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -14,12 +15,12 @@ final class RecordingInbox: PeerInbox {
     struct Seen: Sendable {
         var messages: [PeerMessage] = []
         var calls = 0
-        var signsOfLife: [NodeID] = []
-        var reachable: [NodeID] = []
-        var unreachable: [NodeID] = []
-        var snapshots: [(Message, String, NodeID)] = []
+        var signsOfLife: [MemberID] = []
+        var reachable: [MemberID] = []
+        var unreachable: [MemberID] = []
+        var snapshots: [(Message, String, MemberID)] = []
         /// The peers that have said that this member was removed.
-        var removal: [NodeID] { hellos.filter { $0.rejection == .removed }.map(\.peer) }
+        var removal: [MemberID] { hellos.filter { $0.rejection == .removed }.map(\.peer) }
         var plugins: [[String]] = []
         var notes: [String] = []
         var hellos: [PeerHello] = []
@@ -35,24 +36,24 @@ final class RecordingInbox: PeerInbox {
 
     var now: Seen { seen.withLockedValue { $0 } }
 
-    func received(_ messages: [PeerMessage], from: NodeID) {
+    func received(_ messages: [PeerMessage], from: MemberID) {
         seen.withLockedValue { seen in
             seen.messages += messages
             seen.calls += 1
         }
     }
-    func receiving(from id: NodeID) { seen.withLockedValue { $0.signsOfLife.append(id) } }
+    func receiving(from id: MemberID) { seen.withLockedValue { $0.signsOfLife.append(id) } }
     func introduced(_ hello: PeerHello) {
         seen.withLockedValue { $0.hellos.append(hello) }
         guard let handshake = hello.handshake else { return }
         let rejection = verdict.withLockedValue { $0 }(hello)
         transport.withLockedValue { $0 }?.respond(handshake: handshake, rejection)
     }
-    func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
-    func peerUnreachable(_ id: NodeID) { seen.withLockedValue { $0.unreachable.append(id) } }
+    func peerReachable(_ id: MemberID) { seen.withLockedValue { $0.reachable.append(id) } }
+    func peerUnreachable(_ id: MemberID) { seen.withLockedValue { $0.unreachable.append(id) } }
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
-    func snapshotArrived(_ message: Message, file: String, from: NodeID) {
+    func snapshotSaved(took: Duration, syncTime: Duration) {}
+    func snapshotArrived(_ message: Message, file: String, from: MemberID) {
         seen.withLockedValue { $0.snapshots.append((message, file, from)) }
     }
     func receivedHello(_ peer: PeerIdentity) { seen.withLockedValue { $0.plugins.append(peer.plugins) } }
@@ -136,7 +137,7 @@ func quickConfiguration() -> PeerConfiguration {
 let clusterID: UInt64 = 0xcdf8_1819_4e3a_8c32
 
 /// Nothing listens at its URL. A name instead of the address would make tests wait for DNS.
-func identity(_ id: NodeID) -> PeerIdentity {
+func identity(_ id: MemberID) -> PeerIdentity {
     PeerIdentity(
         clusterID: clusterID, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"],
         productVersion: "0.2.0", lowestVersion: "0.1.0", clusterToken: "token")
@@ -170,7 +171,7 @@ final class ReservedPort {
 
 /// One member's transport on a port of its own.
 final class TestPeer {
-    let id: NodeID
+    let id: MemberID
     let inbox: RecordingInbox
     let transport: PeerTransport
     let directory: TemporaryDirectory
@@ -179,7 +180,7 @@ final class TestPeer {
     private let group: MultiThreadedEventLoopGroup
 
     init(
-        _ id: NodeID, identity own: PeerIdentity? = nil, members: [Member] = [],
+        _ id: MemberID, identity own: PeerIdentity? = nil, members: [Member] = [],
         configuration: PeerConfiguration = quickConfiguration(), port: Int? = 0, isSecure: Bool = false
     ) throws {
         self.id = id
@@ -211,7 +212,7 @@ final class TestPeer {
         try? group.syncShutdownGracefully()
     }
 
-    func counters(_ id: NodeID) -> PeerCounters? { transport.counters.first { $0.id == id } }
+    func counters(_ id: MemberID) -> PeerCounters? { transport.counters.first { $0.id == id } }
 }
 
 /// Waits until `condition` holds; false when it does not within five seconds.
@@ -304,6 +305,6 @@ func frame(_ kind: FrameKind, _ payload: [UInt8]) -> [UInt8] {
     return Array(buffer.readableBytesView)
 }
 
-func heartbeat(_ from: NodeID, _ to: NodeID, _ round: UInt64) -> PeerMessage {
+func heartbeat(_ from: MemberID, _ to: MemberID, _ round: UInt64) -> PeerMessage {
     .raft(Message(from: from, to: to, term: 1, body: .heartbeat(commit: 0, round: round)))
 }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftPeering
 import MoonraftRaftCore
 import MoonraftReplica
@@ -22,7 +23,7 @@ private let integrityBodies: [IntegrityMessage.Body] = [
 ]
 
 /// One message of every kind and shape.
-func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [PeerMessage] {
+func sampleMessages(from: MemberID = 0x8e9e_05c5_2164_694d, to: MemberID = 3) -> [PeerMessage] {
     let known = Message.CommitPoint(index: 7, term: .max)
     let entries = [
         Entry(index: 11, term: 5, data: []),

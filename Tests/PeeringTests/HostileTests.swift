@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -9,7 +10,7 @@ import Testing
 
 /// Input on the peer port from a process that is not a member, or from a faulty member.
 @Suite struct HostilePeerTests {
-    private func hello(_ purpose: PeerPurpose = .messages, from: NodeID = 1) -> [UInt8] {
+    private func hello(_ purpose: PeerPurpose = .messages, from: MemberID = 1) -> [UInt8] {
         Hello(purpose: purpose, sender: identity(from), targetID: 2).encoded()
     }
 

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStateMachine
 import Testing
@@ -13,10 +14,10 @@ import Testing
         // Its Hello must say where it listens.
         let port = try ReservedPort()
         defer { withExtendedLifetime(port) {} }
-        var own = identity(id)
+        var own = identity(MemberID(id))
         own.peerURLs = ["http://127.0.0.1:\(port.number)"]
         own.peerInfo.membershipIndex = index
-        return try TestPeer(id, identity: own, configuration: configuration, port: port.number)
+        return try TestPeer(MemberID(id), identity: own, configuration: configuration, port: port.number)
     }
 
     @Test func aNewcomerIsLetInAndGetsAResponse() throws {

@@ -1,4 +1,5 @@
 // What connected members tell each other besides messages, and what the transport counts and reports about snapshots.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import NIOConcurrencyHelpers
@@ -15,7 +16,7 @@ private final class Host: PeerInbox {
         var identities: [PeerIdentity] = []
         var hellos: [PeerHello] = []
         var logEvents: [NodeLogEvent] = []
-        var reachable: [NodeID] = []
+        var reachable: [MemberID] = []
     }
 
     let transport = NIOLockedValueBox<PeerTransport?>(nil)
@@ -32,15 +33,15 @@ private final class Host: PeerInbox {
         if case .peerConnected = event { return }
         seen.withLockedValue { $0.logEvents.append(event) }
     }
-    func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
+    func peerReachable(_ id: MemberID) { seen.withLockedValue { $0.reachable.append(id) } }
     func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }
-    func received(_ messages: [PeerMessage], from: NodeID) {}
-    func receiving(from id: NodeID) {}
-    func peerUnreachable(_ id: NodeID) {}
+    func received(_ messages: [PeerMessage], from: MemberID) {}
+    func receiving(from id: MemberID) {}
+    func peerUnreachable(_ id: MemberID) {}
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
-    func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
+    func snapshotSaved(took: Duration, syncTime: Duration) {}
+    func snapshotArrived(_ message: Message, file: String, from: MemberID) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}
 }
 
@@ -203,7 +204,7 @@ private final class PatientPeer {
             Issue.record("\(one.host.now.logEvents)")
             return
         }
-        #expect(since >= 50_000_000)
+        #expect(since >= .milliseconds(50))
     }
 
     @Test func aJoiningMemberLearnsWhichMembersHaveRunBefore() throws {

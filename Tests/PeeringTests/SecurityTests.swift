@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -171,7 +172,7 @@ import Testing
             Member(id: 1, name: "a", peerURLs: ["https://a.test:1", "https://[::1]:2"], clientURLs: []),
             Member(id: 2, name: "b", peerURLs: ["https://b.test:1"], clientURLs: []),
         ])
-        func isAdmitted(_ purpose: PeerPurpose, as id: NodeID, certificate host: String) -> Bool {
+        func isAdmitted(_ purpose: PeerPurpose, as id: MemberID, certificate host: String) -> Bool {
             var sender = identity(id)
             sender.peerURLs = ["https://n\(id):2380"]
             let hello = Hello(purpose: purpose, sender: sender, targetID: 3)

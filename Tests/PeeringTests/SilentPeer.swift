@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import NIOConcurrencyHelpers
 import NIOCore
@@ -11,7 +12,7 @@ final class SilentPeer {
     private let channel: any Channel
 
     init(
-        id: NodeID, cluster: UInt64 = clusterID, rejection: Rejection? = nil, responses: Bool = true
+        id: MemberID, cluster: UInt64 = clusterID, rejection: Rejection? = nil, responses: Bool = true
     ) throws {
         var own = identity(id)
         own.clusterID = cluster

@@ -1,4 +1,5 @@
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -49,6 +50,8 @@ import Testing
         let socket = RawSocket(port: peer.port)
         socket.send(.hello, Hello(purpose: .snapshot, sender: identity(1), targetID: 2).encoded())
         #expect(socket.readFrame()?.kind == .welcome)
+        // The digests of an earlier transfer follow, and an empty frame ends them.
+        while let digests = socket.readFrame(), !digests.payload.isEmpty { #expect(digests.kind == .snapshotDigests) }
         return socket
     }
 

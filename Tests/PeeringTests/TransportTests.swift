@@ -1,5 +1,6 @@
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -175,7 +176,7 @@ import Testing
 
     /// The rejection that member 1 gets from member 2 if part of its identity is changed.
     private func rejection(
-        _ change: (inout PeerIdentity) -> Void, known: Bool = true, removed: Set<NodeID> = []
+        _ change: (inout PeerIdentity) -> Void, known: Bool = true, removed: Set<MemberID> = []
     ) throws -> (one: TestPeer, two: TestPeer) {
         var own = identity(1)
         change(&own)

@@ -3,20 +3,20 @@
 // damaged.
 
 import Foundation
+import MoonraftBase
 import Testing
 
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 
 @Suite struct FeedTests {
-    private let second: UInt64 = 1_000_000_000
 
     @Test func batchesGrowWhileTheBudgetAllows() {
         var pace = FeedPacer()
-        for _ in 0..<10 { #expect(pace.next(after: .taken(load: 0.1), of: pace.events, now: 0) == .goOn) }
+        for _ in 0..<10 { #expect(pace.next(after: .taken(load: 0.1), of: pace.events, now: .distantPast) == .goOn) }
         #expect(pace.events == FeedPacer.maxEvents)
-        #expect(pace.next(after: .taken(load: 0.6), of: 1_000, now: 0) == .goOn && pace.events == 500)
-        #expect(pace.next(after: .taken(load: 0.3), of: 500, now: 0) == .goOn && pace.events == 500)
+        #expect(pace.next(after: .taken(load: 0.6), of: 1_000, now: .distantPast) == .goOn && pace.events == 500)
+        #expect(pace.next(after: .taken(load: 0.3), of: 500, now: .distantPast) == .goOn && pace.events == 500)
     }
 
     /// One event in the middle of a batch makes the hook fail every time.
@@ -24,7 +24,7 @@ import Testing
         var pace = FeedPacer()
         var delivered: [Int] = []
         var skipped: [Int] = []
-        var now: UInt64 = 0
+        var now: Instant = .distantPast
         while (delivered.last ?? -1) < 99 {
             let start = delivered.count + skipped.count
             let batch = Array(start..<min(100, start + pace.events))
@@ -36,7 +36,7 @@ import Testing
             }
         }
         #expect(skipped == [57] && delivered == Array(0..<100).filter { $0 != 57 })
-        #expect(now > second && now < 10 * second, "the event was tried again for \(now) ns")
+        #expect(now.uptime > .seconds(1) && now.uptime < .seconds(10), "the event was tried again for \(now.uptime)")
     }
 
     /// A plugin that fails on every event is broken. After a while no more events are skipped, even if the plugin
@@ -44,7 +44,7 @@ import Testing
     @Test func aBrokenPluginStopsItsFeed() {
         var pace = FeedPacer()
         var skipped = 0
-        var now: UInt64 = 0
+        var now: Instant = .distantPast
         for _ in 0..<1_000 {
             if pace.next(after: .failed("nil"), of: pace.events, now: now) == .skip {
                 skipped += 1
@@ -58,14 +58,14 @@ import Testing
 
     @Test func rejectionsAreRepeatedForEverAndNeverLeaveOutAnything() {
         var pace = FeedPacer()
-        var now: UInt64 = 0
-        var waits: [UInt64] = []
+        var now: Instant = .distantPast
+        var waits: [Duration] = []
         for _ in 0..<50 {
             #expect(pace.next(after: .rejected("disk full"), of: 1, now: now) == .again)
             waits.append(pace.retryAt - now)
             now = pace.retryAt
         }
-        #expect(waits.first == FeedPacer.firstWait && waits.last == FeedPacer.maxWait && waits == waits.sorted())
+        #expect(waits.first == FeedPacer.waits.first && waits.last == FeedPacer.waits.max && waits == waits.sorted())
         #expect(pace.problem == "disk full")
     }
 

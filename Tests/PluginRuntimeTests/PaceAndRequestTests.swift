@@ -1,6 +1,7 @@
 // Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference.md.
 // Method: tables, with the values on both sides of each limit.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRPC
 import Testing
@@ -12,34 +13,37 @@ import Testing
     @Test(arguments: [(0.24, 64), (0.25, 32), (0.5, 32), (0.51, 10)])
     func aBatchGrowsBelowAQuarterAndShrinksAboveHalf(_ load: Double, _ events: Int) {
         var pace = FeedPacer()
-        _ = pace.next(after: .taken(load: load), of: 20, now: 0)
+        _ = pace.next(after: .taken(load: load), of: 20, now: .distantPast)
         #expect(pace.events == events)
     }
 
     @Test func aRejectedFeedWaitsTwiceAsLongEachTimeUntilItIsTaken() {
         var pace = FeedPacer()
-        for _ in 0..<9 { _ = pace.next(after: .taken(load: 0), of: 1, now: 0) }
+        for _ in 0..<9 { _ = pace.next(after: .taken(load: 0), of: 1, now: .distantPast) }
         #expect(pace.events == 1000 && FeedPacer.maxBytes == 524_288)
         for _ in 0..<2 {
             let waits = (0..<10).map { _ in
-                _ = pace.next(after: .rejected("full"), of: 1, now: 7_000_000)
-                return Int(pace.retryAt / 1_000_000) - 7
+                _ = pace.next(after: .rejected("full"), of: 1, now: Instant(nanoseconds: 7_000_000))
+                return pace.retryAt.uptime.wholeMilliseconds - 7
             }
             #expect(waits == [100, 200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 30_000])
             #expect(pace.events == 32)
-            _ = pace.next(after: .taken(load: 0.3), of: 1, now: 0)
-            #expect(pace.retryAt == 0 && pace.problem == nil)
+            _ = pace.next(after: .taken(load: 0.3), of: 1, now: .distantPast)
+            #expect(pace.retryAt == .distantPast && pace.problem == nil)
         }
-        pace.pause(now: 5)
-        #expect(pace.retryAt == 100_000_005)
+        pace.pause(now: Instant(nanoseconds: 5))
+        #expect(pace.retryAt.nanoseconds == 100_000_005)
     }
 
     @Test func anEventIsSkippedAtItsSixthFailureAndOnlyEightInARow() {
         var pace = FeedPacer()
-        #expect(pace.next(after: .failed("x"), of: 9, now: 1) == .again && pace.events == 4 && pace.retryAt == 0)
-        for _ in 0..<5 { _ = pace.next(after: .failed("x"), of: 1, now: 1) }
-        _ = pace.next(after: .taken(load: 0), of: 1, now: 1)
-        let skips = (1...60).filter { _ in pace.next(after: .failed("x"), of: 1, now: 1) == .skip }
+        #expect(
+            pace.next(after: .failed("x"), of: 9, now: Instant(nanoseconds: 1)) == .again && pace.events == 4
+                && pace.retryAt == .distantPast)
+        for _ in 0..<5 { _ = pace.next(after: .failed("x"), of: 1, now: Instant(nanoseconds: 1)) }
+        _ = pace.next(after: .taken(load: 0), of: 1, now: Instant(nanoseconds: 1))
+        let skips = (1...60).filter { _ in pace.next(after: .failed("x"), of: 1, now: Instant(nanoseconds: 1)) == .skip
+        }
         #expect(skips == [6, 12, 18, 24, 30, 36, 42, 48] && pace.problem == "x")
     }
 

@@ -1,6 +1,7 @@
 // Property: a rate holds for the cluster, wherever its events arrive, and what members tell each other stays bounded.
 // Method: members without a network, whose lines the test passes on, on one clock.
 
+import MoonraftBase
 import Synchronization
 import Testing
 
@@ -42,7 +43,7 @@ import Testing
             member.send { lines.set($0) }
             member.share(time.clock)
             for (other, receiver) in members.enumerated() where other != id {
-                receiver.received(lines.all, from: UInt64(id), time.clock)
+                receiver.received(lines.all, from: MemberID(UInt64(id)), time.clock)
             }
         }
         return passed

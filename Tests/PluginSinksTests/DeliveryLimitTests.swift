@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test func batchesShrinkAfterFailuresAndGrowBackToTheirLimit() {
-        var pace = ExportPacer(most: 10, patience: 0)
+        var pace = ExportPacer(maxLines: 10, patience: 0)
         var sizes: [Int] = []
         for isReceived in [false, false, false, false, true, true, true, true] {
             _ = pace.next(after: isReceived ? .received(pace.lines) : away, of: pace.lines, now: 0, jitter: 0)
@@ -34,7 +34,7 @@ import Testing
 
     @Test(arguments: [(0.0, 0.15), (1.0, 0.25)])
     func chanceMovesAWaitByAQuarter(_ jitter: Double, _ expected: Double) {
-        var pace = ExportPacer(most: 1, patience: 0)
+        var pace = ExportPacer(maxLines: 1, patience: 0)
         guard case .wait(let seconds) = pace.next(after: .failed("away", after: 0.01), of: 1, now: 0, jitter: jitter)
         else { return _ = Issue.record("no wait") }
         #expect(abs(seconds - expected) < 1e-9)
@@ -42,12 +42,12 @@ import Testing
 
     @Test func patienceStartsAgainAfterAnyResponseAndAfterGivingUp() {
         for between: ExportOutcome in [.received(1), .rejected("no"), away] {
-            var pace = ExportPacer(most: 1, patience: 60)
+            var pace = ExportPacer(maxLines: 1, patience: 60)
             _ = pace.next(after: away, of: 1, now: 0, jitter: 0.5)
             _ = pace.next(after: between, of: 1, now: 60, jitter: 0.5)
             #expect(pace.next(after: away, of: 1, now: 61, jitter: 0.5) == .wait(between == away ? 0.4 : 0.2))
         }
-        var patient = ExportPacer(most: 1, patience: 0)
+        var patient = ExportPacer(maxLines: 1, patience: 0)
         _ = patient.next(after: away, of: 1, now: 0, jitter: 0.5)
         #expect(patient.next(after: away, of: 1, now: 1e9, jitter: 0.5) == .wait(0.4))
     }

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct ExportPacerTests {
     private func pace(most: Int = 100, patience: Double = 0) -> ExportPacer {
-        ExportPacer(most: most, patience: patience)
+        ExportPacer(maxLines: most, patience: patience)
     }
 
     @Test func aRejectedBatchIsHalvedUntilTheBadLineIsAlone() {

@@ -84,7 +84,7 @@ import Testing
         return try #require(
             ServerCall.begin(
                 MethodID(rawValue: 1), server.routes, on: server.loop, transport: transport,
-                metadata: [(Array("token".utf8), [0x74])], timeoutNanoseconds: nil, peer: peer.anonymous))
+                metadata: [(Array("token".utf8), [0x74])], timeout: nil, peer: peer.anonymous))
     }
 
     @Test func aCarriedCallHasNoCertificateAndWaitsForItsTransport() throws {

@@ -20,7 +20,7 @@ import Testing
             #expect(request.method == "POST" && request.path == path && request.query == "a=b?c")
             #expect(request.path(after: "/") == String(path.dropFirst()) && request.path(after: "/y") == nil)
             #expect(request.header("x-token") == "t" && request.header("x-toke") == nil)
-            #expect(request.timeoutNanoseconds == 3000 && request.body == Array("{}".utf8) && !request.isSecure)
+            #expect(request.timeout == .microseconds(3) && request.body == Array("{}".utf8) && !request.isSecure)
 
             responder.commonHeaders = [("b", "2")]
             responder.respond(status, headers: [("a", "1")], body: [0x78])

@@ -119,7 +119,9 @@ import Testing
     }
 
     @Test func timeoutsHaveSixUnits() {
-        let read = ["7n", "7u", "7m", "7S", "7M", "7H"].map { Array($0.utf8).withUnsafeBytes(RequestHead.parseTimeout) }
+        let read = ["7n", "7u", "7m", "7S", "7M", "7H"].map {
+            Array($0.utf8).withUnsafeBytes(RequestHead.parseTimeout)?.nanoseconds
+        }
         #expect(read == [7, 7_000, 7_000_000, 7_000_000_000, 420_000_000_000, 25_200_000_000_000])
     }
 

@@ -149,8 +149,8 @@ import Testing
     }
 
     @Test func timeoutsAreReadAndWritten() {
-        func parse(_ text: String) -> UInt64? {
-            Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }
+        func parse(_ text: String) -> Int64? {
+            Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }?.nanoseconds
         }
         #expect(parse("1n") == 1)
         #expect(parse("100m") == 100_000_000)

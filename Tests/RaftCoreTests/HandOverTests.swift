@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -73,7 +74,7 @@ import Testing
         try scenario.play("heal\nresign 1\nready 1\ndrop 2")
         try scenario.play("inject 1->2 term=2 timeoutnow\nquietly")
         for _ in 0..<40 { try scenario.play("tick 1\ntick 2\ntick 3\nquietly") }
-        for id in 1...3 as ClosedRange<NodeID> {
+        for id in 1...3 as ClosedRange<MemberID> {
             #expect(scenario[id].machine.commands == ["a"])
         }
     }
@@ -140,7 +141,7 @@ import Testing
         var scenario = try cluster("voters=1,2,3 retain=100 retainbytes=30 checkquorum=off")
         try scenario.play("cut 3")
         for _ in 0..<20 { try scenario.play("propose 1 0123456789\nquietly\ncompact 1\ncompact 2") }
-        for id in [1, 2] as [NodeID] {
+        for id in [1, 2] as [MemberID] {
             let log = scenario[id].core.log
             #expect(log.lastIndex == 22)
             #expect(log.firstIndex == 20)

@@ -1,3 +1,4 @@
+import MoonraftBase
 import Testing
 
 @testable import MoonraftRaftCore
@@ -118,7 +119,7 @@ import Testing
             #expect(throws: RestoreError.brokenLog) { try RaftLog(entries: bad) }
         }
         #expect(throws: RestoreError.outOfRange) { try RaftLog(snapshotIndex: .max) }
-        func start(_ hard: HardState, applied: LogIndex, id: NodeID = 1) throws -> RaftCore {
+        func start(_ hard: HardState, applied: LogIndex, id: MemberID = 1) throws -> RaftCore {
             try RaftCore(
                 configuration: RaftConfiguration(id: id), hardState: hard,
                 confState: ConfState(voters: [1]),
@@ -146,7 +147,7 @@ import Testing
     /// All values of up to five voters, compared with sorting.
     @Test func quorumReachedAgreesWithSorting() {
         for count in 1...5 {
-            let voters = (1...count).map(NodeID.init)
+            let voters = (1...count).map(MemberID.init(number:))
             for code in 0..<243 {
                 var rest = code
                 let values = voters.map { _ in
@@ -154,12 +155,12 @@ import Testing
                     return UInt64(rest % 3)
                 }
                 let expected = values.sorted(by: >)[count / 2]
-                let reached = Quorum.reached(voters) { values[Int($0) - 1] }
+                let reached = Quorum.reached(voters) { values[$0.position] }
                 #expect(reached == expected)
             }
         }
         let joint = ConfState(voters: [1, 2, 3], votersOutgoing: [3, 4, 5])
-        let match: [NodeID: UInt64] = [1: 9, 2: 9, 3: 1, 4: 4, 5: 4]
+        let match: [MemberID: UInt64] = [1: 9, 2: 9, 3: 1, 4: 4, 5: 4]
         #expect(Quorum.reached(joint) { match[$0] ?? 0 } == 4)
     }
 
@@ -172,7 +173,7 @@ import Testing
             let no = votes.count { $0 == 2 }
             let expected: Quorum.Outcome = yes >= 3 ? .won : no >= 2 ? .lost : .pending
             let outcome = Quorum.outcome(conf) { id in
-                [nil, true, false][votes[Int(id) - 1]]
+                [nil, true, false][votes[id.position]]
             }
             #expect(outcome == expected)
         }
@@ -354,7 +355,7 @@ import Testing
         case 7: body = .heartbeat(commit: index, round: number(&random))
         case 8: body = .heartbeatResponse(round: index)
         case 9:
-            let voters = (0..<random.below(4)).map { _ in number(&random) }
+            let voters = (0..<random.below(4)).map { _ in MemberID(number(&random)) }
             body = .snapshot(
                 .init(index: index, term: number(&random), confState: ConfState(voters: voters + [1])))
         case 10: body = .readRequest(id: index)

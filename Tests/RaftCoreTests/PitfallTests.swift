@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -22,7 +23,7 @@ import Testing
             hardState: HardState(term: 2, vote: 0, commit: 1),
             confState: ConfState(voters: [1, 2, 3]), log: log, appliedIndex: 1, randomSeed: 1)
         core.campaign()
-        func from(_ id: NodeID, _ term: Term, _ body: Message.Body) -> Message {
+        func from(_ id: MemberID, _ term: Term, _ body: Message.Body) -> Message {
             Message(from: id, to: 1, term: term, body: body)
         }
         let known = Message.CommitPoint(index: 1, term: 1)
@@ -141,7 +142,7 @@ import Testing
         var scenario = Scenario()
         try scenario.play("cluster voters=1,2,3")
         var core = scenario[2].core
-        func append(_ entries: ClosedRange<LogIndex>, _ term: Term, after previous: Term, from: NodeID) throws {
+        func append(_ entries: ClosedRange<LogIndex>, _ term: Term, after previous: Term, from: MemberID) throws {
             try core.step(
                 Message(
                     from: from, to: 2, term: term,

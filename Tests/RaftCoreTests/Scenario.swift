@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// Runs the commands of a scenario file and returns what each of them prints.
@@ -24,7 +25,7 @@ import MoonraftRaftCore
 struct Scenario {
     private var hosts: [TestHost] = []
     private var network: [Envelope] = []
-    private var isolated: [NodeID] = []
+    private var isolated: [MemberID] = []
     private var output: [String] = []
     private var starts: UInt64 = 0
 
@@ -36,7 +37,7 @@ struct Scenario {
             .joined(separator: "\n")
     }
 
-    subscript(id: NodeID) -> TestHost {
+    subscript(id: MemberID) -> TestHost {
         guard let host = hosts.first(where: { $0.core.id == id }) else {
             preconditionFailure("no member \(id)")
         }
@@ -44,10 +45,10 @@ struct Scenario {
     }
 
     /// Messages on their way to `id`.
-    func inbox(_ id: NodeID) -> [Message] { network.map(\.message).filter { $0.to == id } }
+    func inbox(_ id: MemberID) -> [Message] { network.map(\.message).filter { $0.to == id } }
 
     /// Runs `change` with the core of member `id`.
-    mutating func with<R>(_ id: NodeID, _ change: (inout RaftCore) throws -> R) rethrows -> R {
+    mutating func with<R>(_ id: MemberID, _ change: (inout RaftCore) throws -> R) rethrows -> R {
         guard let position = hosts.firstIndex(where: { $0.core.id == id }) else {
             preconditionFailure("no member \(id)")
         }
@@ -71,7 +72,7 @@ struct Scenario {
     }
 
     private mutating func runOnMember(_ name: String, _ words: [String]) throws {
-        let node = try number(words.first)
+        let node = MemberID(try number(words.first))
         guard let position = hosts.firstIndex(where: { $0.core.id == node }) else {
             throw ScenarioError("no member \(node)")
         }
@@ -90,8 +91,10 @@ struct Scenario {
         case "deliver":
             try deliver(to: position, arguments)
         case "drop":
-            let origin = arguments.first == "from" ? try number(arguments.last) : nil
-            network.removeAll { $0.message.to == node && (origin ?? $0.message.from) == $0.message.from }
+            let origin = arguments.first == "from" ? MemberID(try number(arguments.last)) : nil
+            network.removeAll {
+                $0.message.to == node && (origin ?? $0.message.from) == $0.message.from
+            }
         case "duplicate":
             network += network.filter { $0.message.to == node }
         case "propose":
@@ -110,13 +113,13 @@ struct Scenario {
                 return nil
             }
         case "transfer":
-            let target = try number(arguments.first)
+            let target = MemberID(try number(arguments.first))
             output += outcome { () throws(TransferError) in
-                try hosts[position].core.transferLeadership(to: target)
+                try hosts[position].core.transferLeadership(to: MemberID(target.rawValue))
                 return nil
             }
         case "restream":
-            let target = try number(arguments.first)
+            let target = MemberID(try number(arguments.first))
             for index in network.indices where network[index].message.to == target {
                 network[index].restream(from: hosts[position])
             }
@@ -127,11 +130,11 @@ struct Scenario {
             output.append("first=\(hosts[position].core.log.firstIndex)")
         case "reported":
             hosts[position].core.snapshotReported(
-                to: try number(arguments.first), succeeded: arguments.last == "ok")
+                to: MemberID(try number(arguments.first)), succeeded: arguments.last == "ok")
         case "unreachable":
-            hosts[position].core.reportUnreachable(try number(arguments.first))
+            hosts[position].core.reportUnreachable(MemberID(try number(arguments.first)))
         case "cut":
-            isolated.append(node)
+            isolated.append(MemberID(node.rawValue))
             network.removeAll { $0.message.to == node || $0.message.from == node }
         case "crash":
             hosts[position].crash(keeping: Int(try arguments.first.map(number) ?? 0))
@@ -200,9 +203,9 @@ struct Scenario {
 
     private mutating func deliver(to position: Int, _ arguments: [String]) throws {
         var arguments = arguments
-        var origin: NodeID?
+        var origin: MemberID?
         if arguments.first == "from" {
-            origin = try number(arguments[1])
+            origin = MemberID(try number(arguments[1]))
             arguments.removeFirst(2)
         }
         var count = try arguments.first.map(number) ?? .max
@@ -229,7 +232,7 @@ struct Scenario {
         }
     }
 
-    private mutating func settle(_ nodes: [NodeID], isTraced: Bool) {
+    private mutating func settle(_ nodes: [MemberID], isTraced: Bool) {
         for _ in 0..<200 {
             var isQuiet = true
             for position in hosts.indices
@@ -275,7 +278,7 @@ struct Scenario {
     private mutating func inject(_ words: [String]) throws {
         let ends = words[0].split(separator: ">")
         let from = try number(String(ends[0].dropLast()))
-        let to = try number(String(ends[1]))
+        let to = MemberID(try number(String(ends[1])))
         let term = try number(String(words[1].dropFirst("term=".count)))
         let body: Message.Body
         switch words[2] {
@@ -312,7 +315,10 @@ struct Scenario {
         guard let position = hosts.firstIndex(where: { $0.core.id == to }) else {
             throw ScenarioError("no member \(to)")
         }
-        step(position, Envelope(message: Message(from: from, to: to, term: term, body: body)), isTraced: true)
+        step(
+            position,
+            Envelope(message: Message(from: MemberID(from), to: MemberID(to.rawValue), term: term, body: body)),
+            isTraced: true)
     }
 
     private func parseChange(_ words: [String]) throws -> ConfigChange {
@@ -328,7 +334,7 @@ struct Scenario {
                     "voter": .addVoter, "learner": .addLearner, "remove": .remove,
                 ]
                 guard let kind = kinds[parts[0]] else { throw ScenarioError("what is \(word)?") }
-                change.changes.append(.init(kind, try number(parts.last)))
+                change.changes.append(.init(kind, MemberID(try number(parts.last))))
             }
         }
         return change
@@ -342,7 +348,9 @@ struct Scenario {
             + trace(core.confState)
     }
 
-    private func ids(_ list: String) -> [NodeID] { list.split(separator: ",").compactMap { NodeID($0) } }
+    private func ids(_ list: String) -> [MemberID] {
+        list.split(separator: ",").compactMap { MemberID(hexadecimal: $0) }
+    }
 
     private func number(_ word: String?) throws -> UInt64 {
         guard let word, let value = UInt64(word) else {

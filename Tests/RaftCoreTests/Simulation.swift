@@ -1,3 +1,5 @@
+import MoonraftBase
+
 @testable import MoonraftRaftCore
 
 /// Named probabilities and sizes of one simulated run, drawn from its seed.
@@ -112,7 +114,7 @@ struct Simulation {
     // Known only to the simulation, not to the members.
     /// All entries ever committed anywhere; the first one has index 2.
     private(set) var history: [Entry] = []
-    private var leaders: [Term: NodeID] = [:]
+    private var leaders: [Term: MemberID] = [:]
     private var commitSeen: [LogIndex]
     private var leaderTermSeen: [Term]
     private var stateSeen: [(isLeader: Bool, isJoint: Bool)]
@@ -128,10 +130,10 @@ struct Simulation {
         self.seed = seed
         random = SimulationRandom(seed: seed)
         options = SimulationOptions(random: &random)
-        let members = ConfState(voters: (1...options.initialMembers).map(NodeID.init))
+        let members = ConfState(voters: (1...options.initialMembers).map(MemberID.init(number:)))
         let total = options.initialMembers + options.joiners
         for id in 1...total {
-            var configuration = RaftConfiguration(id: NodeID(id))
+            var configuration = RaftConfiguration(id: MemberID(UInt64(id)))
             configuration.electionTicks = 5
             configuration.heartbeatTicks = options.heartbeatTicks
             configuration.maxCatchUpEntries = random.pick([0, 5, 50])
@@ -191,7 +193,7 @@ struct Simulation {
         if random.chance(perMille: options.crashesPerMille) {
             if hosts[target].isUp {
                 hosts[target].crash(keeping: random.below(3), tornEntries: random.below(3))
-                reads = reads.filter { $0.key >> 32 != hosts[target].core.id }
+                reads = reads.filter { $0.key >> 32 != hosts[target].core.id.rawValue }
             }
         }
         if random.chance(perMille: options.partitionsPerMille) {
@@ -244,7 +246,7 @@ struct Simulation {
     }
 
     private mutating func read(on target: Int) {
-        let context = hosts[target].core.id << 32 | nextContext
+        let context = hosts[target].core.id.rawValue << 32 | nextContext
         nextContext += 1
         // Every entry committed anywhere may have been acknowledged to a client.
         if (try? hosts[target].core.readIndex(context: context)) != nil {
@@ -258,7 +260,7 @@ struct Simulation {
         for _ in 0..<1 + random.below(3) {
             let id = hosts[random.below(hosts.count)].core.id
             switch random.below(4) {
-            case 0 where !conf.contains(id) && Int(id) > options.initialMembers:
+            case 0 where !conf.contains(id) && id.position >= options.initialMembers:
                 steps.append(.init(.addLearner, id))
             case 1 where conf.isLearner(id): steps.append(.init(.addVoter, id))
             case 2 where conf.isVoter(id): steps.append(.init(.addLearner, id))
@@ -292,8 +294,8 @@ struct Simulation {
     }
 
     private mutating func deliver(_ envelope: Envelope, isLost: Bool) throws {
-        let from = Int(envelope.message.from) - 1
-        let to = Int(envelope.message.to) - 1
+        let from = envelope.message.from.position
+        let to = envelope.message.to.position
         let arrives = !isLost && side[from] == side[to] && hosts[to].isUp
         var envelope = envelope
         if hosts[from].isUp, random.below(2) == 0 { envelope.restream(from: hosts[from]) }
@@ -512,7 +514,7 @@ struct Simulation {
                     .max(by: { $0.core.term < $1.core.term })
             else { continue }
             if proposedTerm != leader.core.term {
-                let position = Int(leader.core.id) - 1
+                let position = leader.core.id.position
                 if (try? hosts[position].core.propose([Array("end".utf8)])) != nil {
                     proposedTerm = leader.core.term
                 }
@@ -546,7 +548,7 @@ struct Simulation {
             leader.machine.commands.last == "end"
         else { return false }
         return leader.core.confState.members.allSatisfy { id in
-            hosts[Int(id) - 1].machine == leader.machine
+            hosts[id.position].machine == leader.machine
         }
     }
 }

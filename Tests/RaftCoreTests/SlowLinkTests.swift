@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
     }
 
     /// Lets time pass on `member` while bytes arrive from `peer`.
-    private func tick(_ count: Int, on member: NodeID, receivingFrom peer: NodeID, _ scenario: inout Scenario) {
+    private func tick(_ count: Int, on member: MemberID, receivingFrom peer: MemberID, _ scenario: inout Scenario) {
         scenario.with(member) { core in
             for _ in 0..<count {
                 core.receiving(from: peer)
@@ -50,7 +51,7 @@ import Testing
     @Test func aHungLeaderIsReplacedWhileItsDataStillArrives() throws {
         var scenario = try cluster()
         for _ in 0..<12 {
-            for follower: NodeID in [2, 3] {
+            for follower: MemberID in [2, 3] {
                 try scenario.with(follower) { core in
                     let request = Message.AppendRequest(previousIndex: 2, previousTerm: 2, commit: 2, entries: [])
                     try core.step(Message(from: 1, to: follower, term: 2, body: .append(request)))

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 // Short forms for scenario traces.
@@ -33,7 +34,7 @@ func trace(_ entries: [Entry]) -> String {
 }
 
 func trace(_ conf: ConfState) -> String {
-    func list(_ ids: [NodeID]) -> String { ids.map(String.init).joined(separator: ",") }
+    func list(_ ids: [MemberID]) -> String { ids.map(String.init).joined(separator: ",") }
     var text = "voters=\(list(conf.voters))"
     if conf.isJoint { text += " outgoing=\(list(conf.votersOutgoing))" }
     if !conf.learners.isEmpty { text += " learners=\(list(conf.learners))" }

@@ -1,4 +1,5 @@
 // The leader ends an activation of plugins when all members have responded, are away, or have had their time.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,10 +8,13 @@ import Testing
 
 @Suite struct ActivationTimerTests {
     /// Three members that check set 1, of which `agreeing` have responded. They have five seconds.
-    private func activating(agreeing: [NodeID]) throws -> Cluster {
-        let cluster = try Cluster.led { $0.replica.activationTimeoutMilliseconds = 5000 }
+    private func activating(agreeing: [MemberID]) throws -> Cluster {
+        let cluster = try Cluster.led { $0.replica.activationTimeout = .seconds(5) }
         try cluster.forgetHistory()
         try cluster.introduceAll()
+        // The leader raises the feature level at its next tick, which would add an entry and an event.
+        try cluster.pass(ticks: 1)
+        cluster.logEvents = [:]
         let digest = "sha256:" + String(repeating: "a", count: 64)
         let package = PluginPackageRecord(name: "limit", version: "1", digest: digest)
         let commands = [
@@ -55,7 +59,7 @@ import Testing
         #expect(try cluster.replica(2).machine.plugins.active == 1)
     }
 
-    @Test(arguments: [1, 3] as [NodeID]) func aRunningMemberThatNeverRespondsMakesItFail(silent: NodeID) throws {
+    @Test(arguments: [1, 3] as [MemberID]) func aRunningMemberThatNeverRespondsMakesItFail(silent: MemberID) throws {
         let cluster = try activating(agreeing: [1, 2, 3].filter { $0 != silent })
         #expect(try ticksToTheEnd(cluster) == 51)
         let plugins = try cluster.replica(2).machine.plugins

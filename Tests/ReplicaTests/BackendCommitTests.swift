@@ -1,6 +1,7 @@
 // A caller that wants the applied state to be in the backend gets it with the next commit, and gets a response after
 // that commit.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -21,7 +22,7 @@ import Testing
 
     @Test func theCommitDoesNotWaitForItsTime() throws {
         let cluster = Cluster(1)
-        cluster.configure = { $0.replica.backendIntervalMilliseconds = 3_600_000 }
+        cluster.configure = { $0.replica.backendInterval = .seconds(3600) }
         try cluster.startAll()
         try cluster.elect(1)
         try cluster.put("a", by: 1)
@@ -45,7 +46,7 @@ import Testing
 
     @Test func whoAsksDuringACommitWaitsForTheNext() throws {
         let cluster = Cluster(1)
-        cluster.configure = { $0.replica.backendIntervalMilliseconds = 3_600_000 }
+        cluster.configure = { $0.replica.backendInterval = .seconds(3600) }
         try cluster.startAll()
         try cluster.elect(1)
         try cluster.put("a", by: 1)
@@ -84,7 +85,7 @@ import Testing
             // The backend needs the time of twenty steps for each commit.
             if let done = underWay.take() { replica.handle(.backendCommitted(done), now: now) }
             for _ in 0..<20 {
-                now += 10 * Cluster.millisecond
+                now += .milliseconds(10)
                 replica.tick(now: now)
                 underWay = replica.takeEffects(now: now).commit ?? underWay
             }

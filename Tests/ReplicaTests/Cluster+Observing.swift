@@ -1,4 +1,5 @@
 // Short ways to start a cluster, to lose some of its messages, and to see effects that `Cluster` only carries out.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -20,19 +21,19 @@ extension Cluster {
 
     /// Gives a request to a member and returns its waiter.
     @discardableResult
-    func ask(_ id: NodeID, _ request: (Asked) -> ReplicaInput) throws -> Asked {
+    func ask(_ id: MemberID, _ request: (Asked) -> ReplicaInput) throws -> Asked {
         let asked = Asked()
         try give(request(asked), to: id)
         return asked
     }
 
     @discardableResult
-    func change(_ changes: MembershipChange..., by id: NodeID = 1) throws -> Asked {
+    func change(_ changes: MembershipChange..., by id: MemberID = 1) throws -> Asked {
         try ask(id) { .changeMembership(changes, $0) }
     }
 
     /// The direct effects of an input.
-    func effects(of input: ReplicaInput, at id: NodeID) throws -> Effects {
+    func effects(of input: ReplicaInput, at id: MemberID) throws -> Effects {
         try replica(id).handle(input, now: now)
         let effects = try replica(id).effects
         try settle()
@@ -40,7 +41,7 @@ extension Cluster {
     }
 
     /// Lets one tick pass for all members, and returns its direct effects at one of them.
-    func effectsOfTick(at id: NodeID) throws -> Effects {
+    func effectsOfTick(at id: MemberID) throws -> Effects {
         try pass(ticks: 1, for: ids.filter { $0 != id })
         try replica(id).tick(now: now)
         let effects = try replica(id).effects
@@ -98,7 +99,7 @@ extension Cluster {
 
 extension Asked {
     /// The ids of the members after a change; nil for any other response.
-    var memberIDs: [NodeID]? {
+    var memberIDs: [MemberID]? {
         if case .membershipChanged(let members)? = responses.first, responses.count == 1 {
             members.map(\.id)
         } else {
@@ -112,11 +113,11 @@ extension Asked {
 }
 
 extension MembershipChange {
-    static func newVoter(_ id: NodeID) -> MembershipChange {
+    static func newVoter(_ id: MemberID) -> MembershipChange {
         .add(Member(id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: []))
     }
 
-    static func newLearner(_ id: NodeID) -> MembershipChange {
+    static func newLearner(_ id: MemberID) -> MembershipChange {
         .add(Member(id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: true))
     }
 }

@@ -2,6 +2,7 @@
 // and backends. Nothing is random: a test decides which messages arrive and when time passes. Random runs belong to
 // the simulator (Sources/Programs/Simulation); these tests are for single sequences of events.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -48,10 +49,9 @@ final class ClusterMember {
 }
 
 final class Cluster {
-    static let millisecond: UInt64 = 1_000_000
-    let ids: [NodeID]
-    private(set) var members: [NodeID: ClusterMember] = [:]
-    private(set) var now: UInt64 = 1_000_000_000
+    let ids: [MemberID]
+    private(set) var members: [MemberID: ClusterMember] = [:]
+    private(set) var now: Instant = Instant(nanoseconds: 1_000_000_000)
     private var runs: UInt64 = 0
     /// Messages on their way, in order.
     private var wire: [PeerMessage] = []
@@ -59,21 +59,21 @@ final class Cluster {
     private(set) var sent: [PeerMessage] = []
     /// Decides which messages arrive.
     var passes: (PeerMessage) -> Bool = { _ in true }
-    private(set) var snapshots: [(from: NodeID, request: SnapshotRequest)] = []
+    private(set) var snapshots: [(from: MemberID, request: SnapshotRequest)] = []
     /// The log events that each member reported for its operator, in order.
-    var logEvents: [NodeID: [NodeLogEvent]] = [:]
+    var logEvents: [MemberID: [NodeLogEvent]] = [:]
     /// The last pace of snapshot transfers that a member has set.
     private(set) var pace = SnapshotPace()
     /// Members whose file was to be rebuilt, and members that were told to stop rebuilding, in order.
-    private(set) var defragmentations: [NodeID] = []
-    private(set) var interruptions: [NodeID] = []
+    private(set) var defragmentations: [MemberID] = []
+    private(set) var interruptions: [MemberID] = []
     var machineConfiguration = StateMachineConfiguration()
     var configure: (inout RecoveryOptions) -> Void = { _ in }
     /// The members' reactions to Hello messages, in order; a test may clear it.
     var handshakes: [HandshakeEffect] = []
 
     init(_ count: Int = 3) {
-        ids = (1...UInt64(count)).map { $0 }
+        ids = (1...UInt64(count)).map { MemberID($0) }
         let initialMembers = ids.map {
             Member(id: $0, name: "m\($0)", peerURLs: ["http://m\($0)"], clientURLs: ["http://c\($0)"])
         }
@@ -84,24 +84,24 @@ final class Cluster {
         for id in ids { try start(id) }
     }
 
-    func options(_ id: NodeID) -> RecoveryOptions {
+    func options(_ id: MemberID) -> RecoveryOptions {
         runs += 1
         let initialMembers = members[id]?.member.initialMembers ?? []
         var options = RecoveryOptions(
             beginning: .found(initialMembers), clusterID: 1, memberID: id,
             member: Member(
                 id: id, name: "m\(id)", peerURLs: ["http://m\(id)"], clientURLs: ["http://c\(id)"]),
-            walDirectory: "/wal", raft: RaftConfiguration(id: id), salt: runs, randomSeed: 77 * id + runs,
-            run: 1000 * id + runs, now: now)
+            walDirectory: "/wal", raft: RaftConfiguration(id: id), salt: runs, randomSeed: 77 * id.rawValue + runs,
+            run: 1000 * id.rawValue + runs, now: now)
         options.wal = WALConfiguration(segmentBytes: 64 << 10)
         options.raft.maxEntryBytes = options.wal.maxEntryBytes
         // Members do not greet each other here unless a test makes them.
-        options.replica.bootstrapWaitMilliseconds = 1
+        options.replica.bootstrapWait = .milliseconds(1)
         configure(&options)
         return options
     }
 
-    func start(_ id: NodeID) throws {
+    func start(_ id: MemberID) throws {
         guard let entry = members[id] else { return }
         let machine = StateMachine(
             store: MVCCStore(configuration: MVCCConfiguration()),
@@ -116,44 +116,44 @@ final class Cluster {
     }
 
     /// The member returns with an empty disk.
-    func replaceDisk(_ id: NodeID) throws {
+    func replaceDisk(_ id: MemberID) throws {
         crash(id)
         members[id]?.member.emptyDisk()
         try start(id)
     }
 
     /// The process ends at once; synced data remains.
-    func crash(_ id: NodeID) {
+    func crash(_ id: MemberID) {
         members[id]?.replica = nil
         members[id]?.wal = nil
         var random = SimulationRandom(seed: 1)
         members[id]?.member.disk.crash(losesPower: true, keepPerMille: 0, random: &random)
     }
 
-    func replica(_ id: NodeID) throws -> Replica { try #require(members[id]?.replica) }
+    func replica(_ id: MemberID) throws -> Replica { try #require(members[id]?.replica) }
 
     // MARK: Inputs
 
-    func give(_ input: ReplicaInput, to id: NodeID) throws {
+    func give(_ input: ReplicaInput, to id: MemberID) throws {
         try replica(id).handle(input, now: now)
         try settle()
     }
 
     @discardableResult
-    func put(_ key: String, by id: NodeID) throws -> Asked {
+    func put(_ key: String, by id: MemberID) throws -> Asked {
         let body: [UInt8] = [0x0A, UInt8(key.utf8.count)] + key.utf8 + [0x12, 1, 0x78]
         return try propose(Command.encode(kind: .put, body: body), by: id)
     }
 
     @discardableResult
-    func propose(_ entry: [UInt8], by id: NodeID, requester: String? = nil) throws -> Asked {
+    func propose(_ entry: [UInt8], by id: MemberID, requester: String? = nil) throws -> Asked {
         let asked = Asked(requester: requester)
         try give(.propose(Proposal(entry: entry, waiter: asked)), to: id)
         return asked
     }
 
     /// Makes a member the leader: the present leader hands over, or an election is held.
-    func elect(_ id: NodeID) throws {
+    func elect(_ id: MemberID) throws {
         for _ in 0..<50 where try replica(id).role != .leader {
             if let leader = ids.last(where: { members[$0]?.replica?.role == .leader }) {
                 try give(.transferLeadership(to: id, Asked()), to: leader)
@@ -168,9 +168,9 @@ final class Cluster {
     }
 
     /// Lets time pass, tick by tick, for all members or for some.
-    func pass(ticks: Int, for some: [NodeID]? = nil) throws {
+    func pass(ticks: Int, for some: [MemberID]? = nil) throws {
         for _ in 0..<ticks {
-            now += 100 * Self.millisecond
+            now += .milliseconds(100)
             for id in some ?? ids { members[id]?.replica?.tick(now: now) }
             try settle()
         }
@@ -199,7 +199,7 @@ final class Cluster {
         Issue.record("the cluster does not come to rest")
     }
 
-    private func perform(_ effects: Effects, of id: NodeID) throws {
+    private func perform(_ effects: Effects, of id: MemberID) throws {
         guard let entry = members[id], let replica = entry.replica, let wal = entry.wal else { return }
         if let fatal = effects.fatal { Issue.record("member \(id): \(fatal)") }
         logEvents[id, default: []] += effects.logEvents
@@ -267,7 +267,7 @@ final class Cluster {
     }
 
     /// How many times a put of this key was applied at a member, which is the key's version.
-    func version(of key: String, at id: NodeID) throws -> Int64 {
+    func version(of key: String, at id: MemberID) throws -> Int64 {
         let store = try replica(id).machine.store
         var version: Int64 = 0
         Array(key.utf8).withUnsafeBytes { key in

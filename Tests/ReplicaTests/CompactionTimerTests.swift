@@ -1,4 +1,5 @@
 // When the replica compacts, commits to the backend, lets the log go, and compares its data with the others.
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -9,9 +10,9 @@ import Testing
 @testable import MoonraftSimulation
 
 @Suite struct CompactionTimerTests {
-    private let minute: UInt64 = 60_000
+    private func minutes(_ count: Int) -> Instant { .distantPast + .seconds(60 * count) }
 
-    private func compactRevision(_ cluster: Cluster, at id: NodeID = 1) throws -> Int64 {
+    private func compactRevision(_ cluster: Cluster, at id: MemberID = 1) throws -> Int64 {
         try cluster.replica(id).machine.store.compactRevision
     }
 
@@ -19,15 +20,15 @@ import Testing
     private func compactions(_ cluster: Cluster) -> [NodeLogEvent] {
         (cluster.logEvents[1] ?? []).compactMap { event in
             guard case .compacted(let revision, let records, let requests, _, let by) = event else { return nil }
-            return .compacted(revision: revision, records: records, requests: requests, took: 0, by: by)
+            return .compacted(revision: revision, records: records, requests: requests, took: .zero, by: by)
         }
     }
 
     /// A sole member at revision 601 with two versions of 300 keys. A compaction needs several steps.
-    private func withHistory(pause: UInt64 = 10) throws -> Cluster {
+    private func withHistory(pause: Duration = .milliseconds(10)) throws -> Cluster {
         let cluster = try Cluster.led(1) { options in
             options.replica.compactionBatch = 10
-            options.replica.compactionPauseMilliseconds = pause
+            options.replica.compactionPause = pause
         }
         for number in 0..<600 { try cluster.put("key\(number % 300)", by: 1) }
         try cluster.pass(ticks: 1)
@@ -37,37 +38,39 @@ import Testing
     // MARK: Automatic compaction
 
     @Test func revisionModeLooksEveryFiveMinutes() {
-        var compactor = AutoCompactor(.revision(retention: 10), now: 1000)
-        #expect(compactor.tick(now: 1000 + 5 * minute - 1, currentRevision: 50) == nil)
-        #expect(compactor.tick(now: 1000 + 5 * minute, currentRevision: 10) == nil, "nothing is old enough")
-        #expect(compactor.tick(now: 1000 + 10 * minute - 1, currentRevision: 50) == nil)
-        #expect(compactor.tick(now: 1000 + 10 * minute, currentRevision: 11) == 1)
+        var compactor = AutoCompactor(.revision(retention: 10), now: minutes(1))
+        #expect(compactor.tick(now: minutes(6) - .milliseconds(1), currentRevision: 50) == nil)
+        #expect(compactor.tick(now: minutes(6), currentRevision: 10) == nil, "nothing is old enough")
+        #expect(compactor.tick(now: minutes(11) - .milliseconds(1), currentRevision: 50) == nil)
+        #expect(compactor.tick(now: minutes(11), currentRevision: 11) == 1)
     }
 
     @Test(arguments: [(period: 30, times: [30, 60, 90, 120, 150, 180, 210, 240]), (120, [120, 180, 240])])
     func periodicModeCompactsEveryPeriodButAtLeastHourly(period: Int, times: [Int]) {
-        var compactor = AutoCompactor(.periodic(milliseconds: UInt64(period) * minute), now: 0)
+        var compactor = AutoCompactor(.periodic(.seconds(60 * period)), now: .distantPast)
         var found: [Int: Int64] = [:]
-        for now in 0...240 { found[now] = compactor.tick(now: UInt64(now) * minute, currentRevision: Int64(now) + 1) }
+        for now in 0...240 { found[now] = compactor.tick(now: minutes(now), currentRevision: Int64(now) + 1) }
         #expect(found == Dictionary(uniqueKeysWithValues: times.map { ($0, Int64($0 - period) + 1) }))
     }
 
     @Test func theLeaderCompactsWhatIsOlderThanThePeriod() throws {
-        let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(milliseconds: 10_000) }
+        let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(.seconds(10)) }
         for _ in 0..<5 { try cluster.put("k", by: 1) }
         try cluster.pass(ticks: 130)
         for _ in 0..<5 { try cluster.put("k", by: 1) }
         #expect(try compactRevision(cluster) < 6)
         try cluster.pass(ticks: 100)
         for id in cluster.ids { #expect(try compactRevision(cluster, at: id) == 6) }
-        #expect(compactions(cluster).last == .compacted(revision: 6, records: 4, requests: 1, took: 0, by: .automatic))
+        #expect(
+            compactions(cluster).last == .compacted(revision: 6, records: 4, requests: 1, took: .zero, by: .automatic))
     }
 
     @Test func theQuotaCompactorHasExactLimits() {
         func first(used: Int64 = 800, quota: Int64? = 1000, revision: Int64, compacted: Int64 = -1) -> Int64? {
             var compactor = QuotaCompactor(QuotaCompaction(percent: 80, retention: 100))
             return compactor.tick(
-                now: 0, usedBytes: used, quotaBytes: quota, currentRevision: revision, compactRevision: compacted)
+                now: .distantPast, usedBytes: used, quotaBytes: quota, currentRevision: revision,
+                compactRevision: compacted)
         }
         #expect(first(revision: 110) == nil && first(revision: 111) == 11)
         #expect(first(revision: 610, compacted: 500) == nil && first(revision: 611, compacted: 500) == 511)
@@ -75,7 +78,9 @@ import Testing
 
         var compactor = QuotaCompactor(QuotaCompaction(percent: 80, retention: 100))
         let targets = ([5, 10_004, 10_005] as [UInt64]).map { now in
-            compactor.tick(now: now, usedBytes: 800, quotaBytes: 1000, currentRevision: 500, compactRevision: -1)
+            compactor.tick(
+                now: .distantPast + .milliseconds(now), usedBytes: 800, quotaBytes: 1000, currentRevision: 500,
+                compactRevision: -1)
         }
         #expect(targets == [400, nil, 400])
     }
@@ -96,7 +101,8 @@ import Testing
         try cluster.pass(ticks: 5)
         let text = "the database uses 900000 bytes of its quota of 1000000; compacting the history before revision 15"
         #expect(cluster.logEvents[1]?.first == .note(.warning, text))
-        #expect(compactions(cluster) == [.compacted(revision: 15, records: 13, requests: 1, took: 0, by: .automatic)])
+        #expect(
+            compactions(cluster) == [.compacted(revision: 15, records: 13, requests: 1, took: .zero, by: .automatic)])
 
         for _ in 0..<5 { try cluster.put("k", by: 1) }
         #expect(try cluster.ticks { try compactRevision(cluster) == 20 } == 96, "ten seconds after the first")
@@ -111,14 +117,14 @@ import Testing
         let physical = try cluster.propose(Command.compact(revision: 601, physical: true), by: 1, requester: "c")
         let ticks = try #require(try cluster.ticks { physical.wasApplied })
         #expect(ticks > 1)
-        let both = NodeLogEvent.compacted(revision: 601, records: 300, requests: 2, took: 0, by: .client("c"))
+        let both = NodeLogEvent.compacted(revision: 601, records: 300, requests: 2, took: .zero, by: .client("c"))
         #expect(compactions(cluster) == [both])
         #expect(try cluster.replica(1).machine.store.recordCount == 300)
     }
 
     /// It once waited for the next regular commit, so even the smallest one took 100 ms.
     @Test func aPhysicalCompactionCommitsAsSoonAsItEnds() throws {
-        let cluster = try Cluster.led(1) { $0.replica.backendIntervalMilliseconds = 60_000 }
+        let cluster = try Cluster.led(1) { $0.replica.backendInterval = .seconds(60) }
         for _ in 0..<3 { try cluster.put("key", by: 1) }
         try cluster.pass(ticks: 1)
         let asked = try cluster.propose(Command.compact(revision: 4, physical: true), by: 1)
@@ -127,13 +133,13 @@ import Testing
     }
 
     @Test func aCompactionPausesBetweenItsSteps() throws {
-        func ticksNeeded(pause: UInt64) throws -> Int {
+        func ticksNeeded(pause: Duration) throws -> Int {
             let cluster = try withHistory(pause: pause)
             let asked = try cluster.propose(Command.compact(revision: 601, physical: true), by: 1)
             return try #require(try cluster.ticks { asked.wasApplied })
         }
         // The records are deleted in two steps. The scan of the index before them does not pause.
-        #expect(try ticksNeeded(pause: 1000) - ticksNeeded(pause: 100) == 9)
+        #expect(try ticksNeeded(pause: .seconds(1)) - ticksNeeded(pause: .milliseconds(100)) == 9)
     }
 
     @Test func aCompactionGoesOnAfterACrash() throws {
@@ -150,7 +156,7 @@ import Testing
     // MARK: Commits
 
     @Test func aCommitIsDueAfterItsInterval() throws {
-        let cluster = try Cluster.led(1) { $0.replica.backendIntervalMilliseconds = 700 }
+        let cluster = try Cluster.led(1) { $0.replica.backendInterval = .milliseconds(700) }
         let replica = try cluster.replica(1)
         var waits: [Int?] = []
         for _ in 0..<3 {
@@ -162,7 +168,7 @@ import Testing
 
     @Test func aCommitIsDueAfterEnoughEntries() throws {
         let cluster = try Cluster.led(1) { options in
-            options.replica.backendIntervalMilliseconds = 3_600_000
+            options.replica.backendInterval = .seconds(3600)
             options.replica.backendBatchRecords = 4
         }
         try cluster.ask(1) { .commitToBackend($0) }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage
@@ -54,7 +55,7 @@ import Testing
         let cluster = try Cluster.led()
         try cluster.put("kept", by: 1)
         cluster.crash(3)
-        for id: NodeID in [1, 2] { try cluster.crash(id, flippingABitOf: "kept") }
+        for id: MemberID in [1, 2] { try cluster.crash(id, flippingABitOf: "kept") }
         try cluster.startAll()
         try cluster.expectRepair(of: "kept")
     }
@@ -70,7 +71,7 @@ import Testing
 
     @Test func tornWritesCostNoVoteWhileAMemberIsGone() throws {
         let cluster = try clusterWithAWriteOnTwoMembers()
-        for id: NodeID in [1, 2] {
+        for id: MemberID in [1, 2] {
             try cluster.appendLongEntry(at: id)
             try cluster.crash(id, clearingTheSectorAfter: "long")
             try cluster.start(id)
@@ -93,7 +94,7 @@ import Testing
         cluster.crash(1)
         cluster.crash(3)
         let term = try cluster.replica(2).term + 40
-        func isGranted(to candidate: NodeID) throws -> Bool {
+        func isGranted(to candidate: MemberID) throws -> Bool {
             let request = Message.VoteRequest(
                 isPreVote: false, isTransfer: true, lastIndex: 100, lastTerm: term, known: .init(index: 0, term: 0))
             let message = Message(from: candidate, to: 2, term: term, body: .voteRequest(request))
@@ -134,7 +135,7 @@ extension Cluster {
     }
 
     /// Writes an entry to the log of a member behind the back of its replica.
-    fileprivate func appendLongEntry(at id: NodeID) throws {
+    fileprivate func appendLongEntry(at id: MemberID) throws {
         let wal = try #require(members[id]?.wal)
         try (Array("long".utf8) + [UInt8](repeating: 0x76, count: 2_000)).withUnsafeBytes {
             try wal.append(WALEntry(index: wal.lastIndex + 1, term: wal.hardState.term, kind: 0, payload: $0))
@@ -142,18 +143,18 @@ extension Cluster {
         try wal.flush()
     }
 
-    fileprivate func crash(_ id: NodeID, flippingABitOf text: String) throws {
+    fileprivate func crash(_ id: MemberID, flippingABitOf text: String) throws {
         try crash(id, changing: text) { bytes, place in bytes[place] ^= 1 }
     }
 
-    fileprivate func crash(_ id: NodeID, clearingTheSectorAfter text: String) throws {
+    fileprivate func crash(_ id: MemberID, clearingTheSectorAfter text: String) throws {
         try crash(id, changing: text) { bytes, place in
             let start = (place / 512 + 1) * 512
             bytes.replaceSubrange(start..<start + 512, with: [UInt8](repeating: 0, count: 512))
         }
     }
 
-    private func crash(_ id: NodeID, changing text: String, _ change: (inout [UInt8], Int) -> Void) throws {
+    private func crash(_ id: MemberID, changing text: String, _ change: (inout [UInt8], Int) -> Void) throws {
         crash(id)
         let disk = try #require(members[id]?.member.disk)
         let name = try #require(try disk.list("/wal").last { $0.hasSuffix(".wal") })

@@ -1,5 +1,6 @@
 // When the backend's file is rebuilt: not during a compaction, and never while a snapshot is being installed.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,7 +8,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct DefragmentationTests {
-    private func ask(_ cluster: Cluster, _ id: NodeID) throws -> Asked {
+    private func ask(_ cluster: Cluster, _ id: MemberID) throws -> Asked {
         let asked = Asked()
         try cluster.give(.defragment(asked), to: id)
         return asked
@@ -57,7 +58,7 @@ import Testing
         cluster.configure = { options in
             options.raft.maxRetainedEntries = 2
             options.raft.maxCatchUpEntries = 2
-            options.replica.backendIntervalMilliseconds = 50
+            options.replica.backendInterval = .milliseconds(50)
         }
         try cluster.startAll()
         try cluster.elect(1)

@@ -1,5 +1,6 @@
 // Members with different settings, as while an operator changes them one by one, apply every entry in the same way.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,7 +8,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct DifferingSettingsTests {
-    private func learner(_ id: NodeID) -> MembershipChange {
+    private func learner(_ id: MemberID) -> MembershipChange {
         .add(Member(id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: true))
     }
 
@@ -16,7 +17,7 @@ import Testing
         cluster.configure = { $0.replica.maxLearners = $0.memberID == 1 ? 2 : 1 }
         try cluster.startAll()
         try cluster.elect(1)
-        for id: NodeID in [11, 12, 13] {
+        for id: MemberID in [11, 12, 13] {
             let asked = Asked()
             try cluster.give(.changeMembership([learner(id)], asked), to: 2)
             if id == 13 {

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -15,7 +16,7 @@ import Testing
     }
 
     /// The leader receives the Hello of a member.
-    private func meet(_ id: NodeID, _ change: (inout PeerInfo) -> Void = { _ in }) throws {
+    private func meet(_ id: MemberID, _ change: (inout PeerInfo) -> Void = { _ in }) throws {
         var info = try cluster.replica(id).peerInfo
         change(&info)
         cluster.handshakes = []

@@ -1,5 +1,6 @@
 // What a process without data concludes from the responses of the others.
 
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStateMachine
 import Testing
@@ -15,10 +16,13 @@ import Testing
     }
 
     private var allEmpty: [String: Formation.Response] {
-        Dictionary(uniqueKeysWithValues: (0..<3).map { ("http://p\($0)", .empty(id: $0 + 1, wanted: wanted.summary)) })
+        Dictionary(
+            uniqueKeysWithValues: (0..<3).map {
+                ("http://p\($0)", .empty(id: MemberID(UInt64($0 + 1)), wanted: wanted.summary))
+            })
     }
 
-    private func cluster(_ id: UInt64 = 7, at urls: String..., memberID: UInt64 = 1) -> Formation.Response {
+    private func cluster(_ id: UInt64 = 7, at urls: String..., memberID: MemberID = 1) -> Formation.Response {
         let members = [Member(id: memberID, name: "", peerURLs: urls, clientURLs: [])]
         return .member(clusterID: id, members: members, hasLeader: true, wanted: wanted.summary)
     }

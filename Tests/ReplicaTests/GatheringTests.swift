@@ -1,5 +1,6 @@
 // While commits are quick, a leader's new entries wait for the earlier ones, and then share one message and one sync.
 
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -48,7 +49,7 @@ import Testing
     }
 
     @Test func withSlowCommitsEachWriteIsSentAtOnce() throws {
-        let cluster = try cluster { $0.replica.quickCommitNanoseconds = 0 }
+        let cluster = try cluster { $0.replica.quickCommitTime = .zero }
         #expect(try appends(cluster) { for _ in 0..<3 { try cluster.put("k", by: 1) } } == [1, 1, 1])
     }
 
@@ -64,14 +65,14 @@ import Testing
     @Test func oneQuickCommitCountsForASecond() {
         var pace = CommitPacer()
         var responses: [Bool] = []
-        pace.handedOut(5, now: 1_000)
-        pace.handedOut(6, now: 1_050)
+        pace.handedOut(5, now: Instant(nanoseconds: 1_000))
+        pace.handedOut(6, now: Instant(nanoseconds: 1_050))
         // The first entry is measured, and it takes just too long.
-        responses.append(pace.isQuick(commit: 4, limit: 100, now: 1_060))
-        responses.append(pace.isQuick(commit: 6, limit: 100, now: 1_100))
-        pace.handedOut(7, now: 2_000)
+        responses.append(pace.isQuick(commit: 4, limit: .nanoseconds(100), now: Instant(nanoseconds: 1_060)))
+        responses.append(pace.isQuick(commit: 6, limit: .nanoseconds(100), now: Instant(nanoseconds: 1_100)))
+        pace.handedOut(7, now: Instant(nanoseconds: 2_000))
         for now: UInt64 in [2_099, 1_000_002_098, 1_000_002_099] {
-            responses.append(pace.isQuick(commit: 7, limit: 100, now: now))
+            responses.append(pace.isQuick(commit: 7, limit: .nanoseconds(100), now: Instant(nanoseconds: now)))
         }
         #expect(responses == [false, false, true, true, false])
     }

@@ -1,6 +1,7 @@
 // Which members may take part. Each test shows in a few Hello messages what would happen to a cluster with real disks.
 // Longer sequences are left to the simulator, which loses disks at random.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -13,26 +14,26 @@ private struct Meeting {
 
     init(_ cluster: Cluster) { self.cluster = cluster }
 
-    init(wait: UInt64 = 10_000) throws {
+    init(wait: Duration = .seconds(10)) throws {
         cluster = Cluster()
-        cluster.configure = { $0.replica.bootstrapWaitMilliseconds = wait }
+        cluster.configure = { $0.replica.bootstrapWait = wait }
         try cluster.startAll()
     }
 
     /// The response of `host` to a Hello of `guest`, and all other effects of the Hello.
     @discardableResult
-    func sendHello(_ host: NodeID, by guest: NodeID) throws -> [HandshakeEffect] {
+    func sendHello(_ host: MemberID, by guest: MemberID) throws -> [HandshakeEffect] {
         let peerInfo = try cluster.replica(guest).peerInfo
         return try give(host, PeerHello(peer: guest, peerInfo: peerInfo, handshake: 1))
     }
 
     /// Passes the response of a host that rejected it to `guest`.
-    func respond(_ guest: NodeID, by host: NodeID) throws -> [HandshakeEffect] {
+    func respond(_ guest: MemberID, by host: MemberID) throws -> [HandshakeEffect] {
         let peerInfo = try cluster.replica(host).peerInfo
         return try give(guest, PeerHello(peer: host, peerInfo: peerInfo, handshake: nil))
     }
 
-    private func give(_ id: NodeID, _ hello: PeerHello) throws -> [HandshakeEffect] {
+    private func give(_ id: MemberID, _ hello: PeerHello) throws -> [HandshakeEffect] {
         cluster.handshakes = []
         try cluster.give(.receivedHello(hello), to: id)
         return cluster.handshakes
@@ -77,7 +78,7 @@ extension [HandshakeEffect] {
     }
 
     @Test func twoOfThreeBeginAfterTheWait() throws {
-        let meeting = try Meeting(wait: 2_000)
+        let meeting = try Meeting(wait: .milliseconds(2_000))
         try meeting.cluster.pass(ticks: 25, for: [1, 2])
         #expect(try meeting.sendHello(1, by: 2).rejection == nil)
         #expect(try meeting.sendHello(2, by: 1).rejection == nil)
@@ -116,7 +117,7 @@ extension [HandshakeEffect] {
         let cluster = meeting.cluster
         try meeting.sendHelloToAll()
         cluster.crash(3)
-        for id in [1, 2] as [NodeID] {
+        for id in [1, 2] as [MemberID] {
             cluster.crash(id)
             try cluster.start(id)
         }
@@ -125,17 +126,17 @@ extension [HandshakeEffect] {
     }
 
     @Test func aRestartBeforeTheFirstVoteNeedsNoSecondWait() throws {
-        let meeting = try Meeting(wait: 0)
+        let meeting = try Meeting(wait: .milliseconds(0))
         try meeting.sendHelloToAll()
         for id in meeting.cluster.ids { meeting.cluster.crash(id) }
-        for id in [1, 2] as [NodeID] { try meeting.cluster.start(id) }
+        for id in [1, 2] as [MemberID] { try meeting.cluster.start(id) }
         try meeting.sendHello(1, by: 2)
         #expect(try meeting.sendHello(2, by: 1).rejection == nil)
     }
 
     /// A member learns about the others' data directories from every member that has met them.
     @Test func whatOneKnowsItsPeersLearn() throws {
-        let meeting = try Meeting(wait: 1)
+        let meeting = try Meeting(wait: .milliseconds(1))
         try meeting.cluster.pass(ticks: 1)
         try meeting.sendHello(1, by: 2)
         try meeting.sendHello(3, by: 1)
@@ -145,14 +146,14 @@ extension [HandshakeEffect] {
 
     /// Members 2 and 3 bootstrapped the cluster again while member 1, which had the data, was away.
     @Test func twoHistoriesRejectEachOther() throws {
-        let meeting = try Meeting(wait: 1_000)
+        let meeting = try Meeting(wait: .milliseconds(1_000))
         let cluster = meeting.cluster
         try meeting.sendHelloToAll()
         try cluster.elect(1)
         #expect(try cluster.put("a", by: 1).wasApplied)
         let old = try cluster.replica(1).peerInfo
         cluster.passes = { $0.from != 1 && $0.to != 1 }
-        for id in [2, 3] as [NodeID] { try cluster.replaceDisk(id) }
+        for id in [2, 3] as [MemberID] { try cluster.replaceDisk(id) }
         try cluster.pass(ticks: 12, for: [2, 3])
         try meeting.sendHello(2, by: 3)
         try meeting.sendHello(3, by: 2)
@@ -160,7 +161,7 @@ extension [HandshakeEffect] {
         try cluster.pass(ticks: 3, for: [2, 3])
         #expect(try cluster.put("b", by: 2).wasApplied)
 
-        for id in [2, 3] as [NodeID] {
+        for id in [2, 3] as [MemberID] {
             let rejection = try #require(try meeting.sendHello(id, by: 1).rejection)
             #expect(rejection.reason == .otherDirectory)
             #expect(try meeting.sendHello(1, by: id).rejection?.reason == .otherDirectory)
@@ -173,7 +174,7 @@ extension [HandshakeEffect] {
     /// A member that never ran has neither history. But each of the two others knows a different data directory for
     /// the third member.
     @Test func membersThatKnowDifferentDirectoriesOfAThirdRejectEachOther() throws {
-        let meeting = try Meeting(wait: 1)
+        let meeting = try Meeting(wait: .milliseconds(1))
         try meeting.cluster.pass(ticks: 1)
         try meeting.sendHello(1, by: 2)
         try meeting.cluster.replaceDisk(2)
@@ -225,7 +226,7 @@ extension [HandshakeEffect] {
     /// The votes of members that leave count until the joint configuration has been left, so the others must still tell
     /// their data directories apart.
     @Test func aLeavingMemberStaysInTheIncarnationTable() throws {
-        let meeting = try Meeting(wait: 1)
+        let meeting = try Meeting(wait: .milliseconds(1))
         let cluster = meeting.cluster
         try meeting.sendHelloToAll()
         try cluster.elect(1)
@@ -245,7 +246,7 @@ extension [HandshakeEffect] {
 
     /// A table with such an entry could not be read after a restart.
     @Test func aPeerWithoutAnIncarnationIsNotRecorded() throws {
-        let meeting = try Meeting(wait: 1)
+        let meeting = try Meeting(wait: .milliseconds(1))
         try meeting.cluster.pass(ticks: 1)
         meeting.cluster.handshakes = []
         try meeting.cluster.give(.receivedHello(PeerHello(peer: 2, peerInfo: PeerInfo(), handshake: 1)), to: 1)

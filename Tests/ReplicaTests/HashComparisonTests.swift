@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -5,12 +6,12 @@ import Testing
 
 /// Who is right when hashes differ, and when the leader asks for more than the running hash.
 @Suite struct HashComparisonTests {
-    private static let second: UInt64 = 1_000_000_000
 
     /// Member N reports the hash at position N - 1. Each member is its own origin unless `origins` says otherwise.
-    private func verdict(_ hashes: [UInt64], origins: [NodeID]? = nil, voters: [NodeID] = [1, 2, 3]) -> HashVerdict {
+    private func verdict(_ hashes: [UInt64], origins: [MemberID]? = nil, voters: [MemberID] = [1, 2, 3]) -> HashVerdict
+    {
         let reports = hashes.enumerated().map { position, hash in
-            let member = NodeID(position + 1)
+            let member = MemberID(UInt64(position + 1))
             return (member: member, report: HashReport(round: 1, hash: hash, origin: origins?[position] ?? member))
         }
         return HashVerdict(reports, voters: voters)
@@ -38,20 +39,20 @@ import Testing
 
     /// A leader of three current members.
     private struct Leader {
-        var comparison = HashComparison(ReplicaConfiguration(), compactRevision: 0, now: 0)
+        var comparison = HashComparison(ReplicaConfiguration(), compactRevision: 0, now: .distantPast)
         var situation = HashComparison.Situation(
             lastIndex: 9, compactRevision: 0, voters: [1, 2, 3], current: [1, 2, 3])
-        var now: UInt64 = 0
+        var now: Instant = .distantPast
 
         /// Lets a second pass, and gives the members' reports to the round that begins.
         @discardableResult
-        mutating func round(_ hashes: [UInt64] = [7, 7, 7], origins: [NodeID] = [1, 2, 3]) throws -> HashRequest {
-            now += second
+        mutating func round(_ hashes: [UInt64] = [7, 7, 7], origins: [MemberID] = [1, 2, 3]) throws -> HashRequest {
+            now += .seconds(1)
             let next = comparison.nextRequest(situation, now: now)
             let request = try #require(next)
             for (position, hash) in hashes.enumerated() {
                 let report = HashReport(round: request.round, hash: hash, origin: origins[position])
-                _ = comparison.add(report, of: NodeID(position + 1), now: now)
+                _ = comparison.add(report, of: MemberID(UInt64(position + 1)), now: now)
             }
             return request
         }
@@ -83,7 +84,7 @@ import Testing
     }
 
     @Test func filesCountAsVerifiedOnlyIfAMajorityAgreesAndNobodyDiffers() throws {
-        for (hashes, verified) in [([7], []), ([7, 7], [1, 2]), ([7, 7, 8], [])] as [([UInt64], [NodeID])] {
+        for (hashes, verified) in [([7], []), ([7, 7], [1, 2]), ([7, 7, 8], [])] as [([UInt64], [MemberID])] {
             var leader = Leader()
             leader.comparison.requestVerification()
             #expect(try leader.round(hashes).depth == .file)

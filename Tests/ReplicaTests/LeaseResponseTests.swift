@@ -1,4 +1,5 @@
 // What members report about leases, what they count, and the clock by which leases run.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -6,9 +7,8 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct LeaseResponseTests {
-    private let millisecond = Cluster.millisecond
 
-    private func status(_ id: Int64, withKeys: Bool, _ cluster: Cluster, at member: NodeID) throws -> LeaseStatus? {
+    private func status(_ id: Int64, withKeys: Bool, _ cluster: Cluster, at member: MemberID) throws -> LeaseStatus? {
         let asked = try cluster.ask(member) { .leaseTimeToLive(id, withKeys: withKeys, $0) }
         guard case .leaseTimeToLive(let status)? = asked.responses.first else {
             Issue.record("\(asked.responses)")
@@ -17,7 +17,7 @@ import Testing
         return status
     }
 
-    @Test(arguments: [1, 2] as [NodeID]) func everyMemberReportsTheTimeThatTheLeaderCounts(member: NodeID) throws {
+    @Test(arguments: [1, 2] as [MemberID]) func everyMemberReportsTheTimeThatTheLeaderCounts(member: MemberID) throws {
         let cluster = try Cluster.led()
         try cluster.propose(Command.leaseGrant(id: 7, ttlSeconds: 60), by: 1)
         // PutRequest {1 key, 3 lease}
@@ -52,7 +52,7 @@ import Testing
     @Test(arguments: [1, 3]) func aNewLeaderAddsAnElectionTimeoutUnlessItIsAlone(members: Int) throws {
         let cluster = try Cluster.led(members)
         try cluster.propose(Command.leaseGrant(id: 7, ttlSeconds: 60), by: 1)
-        let next: NodeID = members == 1 ? 1 : 2
+        let next: MemberID = members == 1 ? 1 : 2
         if members == 1 {
             cluster.crash(1)
             try cluster.start(1)
@@ -69,7 +69,7 @@ import Testing
     @Test func onlyTheLeaderKnowsWhichLeasesEndNext() throws {
         let cluster = try Cluster.led()
         for id in [30, 10, 20] as [Int64] { try cluster.propose(Command.leaseGrant(id: id, ttlSeconds: id), by: 1) }
-        func next(at id: NodeID) throws -> [Int64]? {
+        func next(at id: MemberID) throws -> [Int64]? {
             let asked = try cluster.ask(id) { .nextLeases(2, $0) }
             if case .nextLeases(let leases)? = asked.responses.first { return leases?.map(\.id) }
             return []
@@ -80,18 +80,18 @@ import Testing
     }
 
     @Test func theLeaderWakesForALeaseThatEndsBetweenTwoTicks() throws {
-        let cluster = try Cluster.led(1) { $0.replica.backendIntervalMilliseconds = 3_600_000 }
+        let cluster = try Cluster.led(1) { $0.replica.backendInterval = .seconds(3600) }
         let replica = try cluster.replica(1)
         replica.handle(
             .propose(Proposal(entry: Command.leaseGrant(id: 7, ttlSeconds: 1), waiter: nil)), now: cluster.now)
         let batch = try #require(replica.takeEffects(now: cluster.now).persist)
-        let granted = cluster.now + 70 * millisecond
+        let granted = cluster.now + .milliseconds(70)
         replica.handle(.persisted(sequence: batch.sequence), now: granted)
         _ = replica.takeEffects(now: granted)
         try cluster.pass(ticks: 15)
 
         // One second, and half a second of grace.
-        let end = granted + 1500 * millisecond
+        let end = granted + .milliseconds(1500)
         #expect(replica.nextWake == end)
         let last = replica.lastIndex
         replica.tick(now: end)
@@ -99,10 +99,12 @@ import Testing
     }
 
     @Test func theClockOfLeasesSkipsWhatExceedsATickAndAQuarterOfASecond() {
-        var clock = LeaseClock(tickNanoseconds: 100 * millisecond, now: 1000 * millisecond)
-        let times = ([1350, 1701, 1801, 9000, 9100] as [UInt64]).map { clock.read($0 * millisecond).milliseconds }
+        var clock = LeaseClock(tickInterval: .milliseconds(100), now: .distantPast + .seconds(1))
+        let times = ([1350, 1701, 1801, 9000, 9100] as [UInt64]).map {
+            clock.read(.distantPast + .milliseconds($0)).milliseconds
+        }
         #expect(times == [1350, 1700, 1800, 2150, 2250])
-        #expect(clock.hostTime(of: LeaseTime(milliseconds: 2300)) == 9150 * millisecond)
-        #expect(clock.hostTime(of: LeaseTime(milliseconds: .max)) == .max)
+        #expect(clock.hostTime(of: LeaseTime(milliseconds: 2300)) == .distantPast + .milliseconds(9150))
+        #expect(clock.hostTime(of: LeaseTime(milliseconds: .max)) == .distantFuture)
     }
 }

@@ -1,5 +1,6 @@
 // The leader's work for leases: how fast they end, and the effect of pauses, restarts and changes of leader.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,15 +8,15 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct LeaseTimerTests {
-    private func grant(_ id: Int64, seconds: Int64, _ cluster: Cluster, by member: NodeID) throws {
+    private func grant(_ id: Int64, seconds: Int64, _ cluster: Cluster, by member: MemberID) throws {
         #expect(try cluster.propose(Command.leaseGrant(id: id, ttlSeconds: seconds), by: member).wasApplied)
     }
 
-    private func leases(_ cluster: Cluster, at id: NodeID) throws -> Int {
+    private func leases(_ cluster: Cluster, at id: MemberID) throws -> Int {
         try cluster.replica(id).machine.leaseCount
     }
 
-    private func renew(_ id: Int64, _ cluster: Cluster, by member: NodeID) throws -> ReplicaResponse? {
+    private func renew(_ id: Int64, _ cluster: Cluster, by member: MemberID) throws -> ReplicaResponse? {
         let asked = Asked()
         try cluster.give(.leaseRenew(id, asked), to: member)
         return asked.responses.first

@@ -1,5 +1,6 @@
 // The log events that operators get: each event once, with its reason and its numbers.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -8,7 +9,6 @@ import Testing
 @testable import MoonraftSimulation
 
 @Suite struct LogEventTests {
-    private let second: UInt64 = 1_000_000_000
 
     /// Three members led by the first; the log events so far are removed.
     private func led(_ configure: @escaping (inout RecoveryOptions) -> Void = { _ in }) throws -> Cluster {
@@ -20,15 +20,15 @@ import Testing
         return cluster
     }
 
-    private func name(_ id: NodeID) -> MemberName { MemberName(id: id, name: "m\(id)") }
+    private func name(_ id: MemberID) -> MemberName { MemberName(id: id, name: "m\(id)") }
 
-    private func losses(_ cluster: Cluster, at id: NodeID) -> [LeaderLoss] {
+    private func losses(_ cluster: Cluster, at id: MemberID) -> [LeaderLoss] {
         (cluster.logEvents[id] ?? []).compactMap { event in
             if case .leaderLost(_, _, let reason) = event { reason } else { nil }
         }
     }
 
-    private func elected(_ cluster: Cluster, at id: NodeID) -> [MemberName] {
+    private func elected(_ cluster: Cluster, at id: MemberID) -> [MemberName] {
         (cluster.logEvents[id] ?? []).compactMap { event in
             if case .leaderElected(let leader, _, _, _) = event { leader } else { nil }
         }
@@ -46,12 +46,12 @@ import Testing
         let cluster = try led()
         cluster.crash(1)
         try cluster.pass(ticks: 60, for: [2, 3])
-        for id: NodeID in [2, 3] {
+        for id: MemberID in [2, 3] {
             guard case .silent(let silence?)? = losses(cluster, at: id).first else {
                 Issue.record("member \(id) told \(cluster.logEvents[id] ?? [])")
                 continue
             }
-            #expect((second...3 * second).contains(silence))
+            #expect((Duration.seconds(1) ... .seconds(3)).contains(silence))
             #expect(elected(cluster, at: id).last.map { $0 != name(1) } == true)
         }
     }
@@ -60,7 +60,7 @@ import Testing
         let cluster = try led()
         cluster.passes = { $0.from != 1 && $0.to != 1 }
         try cluster.pass(ticks: 60)
-        #expect(losses(cluster, at: 1) == [.noMajority(electionTimeout: second)])
+        #expect(losses(cluster, at: 1) == [.noMajority(electionTimeout: .seconds(1))])
         #expect(elected(cluster, at: 1).isEmpty)
     }
 
@@ -75,7 +75,7 @@ import Testing
         let cluster = try led()
         try cluster.pass(ticks: 50, for: [1, 2])
         try cluster.pass(ticks: 1, for: [3])
-        #expect(cluster.logEvents[3]?.contains(.stoodStill(51 * second / 10)) == true)
+        #expect(cluster.logEvents[3]?.contains(.stoodStill(.milliseconds(5100))) == true)
     }
 
     // MARK: Changes
@@ -91,7 +91,7 @@ import Testing
                 continue
             }
             #expect(records == 19)
-            #expect(took < second)
+            #expect(took < .seconds(1))
             #expect(by == (id == 2 ? .client("10.0.0.9:4711") : .remoteClient))
             #expect(cluster.logEvents[id]?.count == 1)
         }
@@ -129,7 +129,7 @@ import Testing
     // MARK: Slow requests
 
     @Test func aLateProposalIsDescribedToWhoWaits() throws {
-        let cluster = try led { $0.replica.lateNanoseconds = 300_000_000 }
+        let cluster = try led { $0.replica.slowProposalTime = .milliseconds(300) }
         #expect(try cluster.put("quick", by: 1).late == nil)
         cluster.passes = { $0.from != 1 }
         let asked = try cluster.put("slow", by: 1)
@@ -138,7 +138,7 @@ import Testing
         try cluster.pass(ticks: 3)
         #expect(asked.wasApplied)
         let late = try #require(asked.late)
-        #expect(late.until - late.since >= 500_000_000)
+        #expect(late.until - late.since >= .milliseconds(500))
         #expect(Command.kind(of: late.entry) == .put)
     }
 }

@@ -1,5 +1,6 @@
 // The leader's next step towards the wanted members. Member N has the id N + 1 and the position N.
 
+import MoonraftBase
 import MoonraftStateMachine
 import Testing
 
@@ -16,14 +17,15 @@ func wantedMembers(_ size: Int) -> WantedMembers {
         let members = sizes.enumerated().map { position, size in
             MembershipPlan.Observed(
                 member: Member(
-                    id: UInt64(position + 1), name: "p\(position)", peerURLs: ["http://p\(position)"], clientURLs: []),
+                    id: MemberID(UInt64(position + 1)), name: "p\(position)", peerURLs: ["http://p\(position)"],
+                    clientURLs: []),
                 wanted: wantedMembers(size).summary)
         }
         return MembershipPlan(wanted: wantedMembers(sizes[0]), leader: 1, members: members)
     }
 
     private func request(_ position: Int) -> JoinRequest {
-        JoinRequest(id: UInt64(100 + position), peerURLs: ["http://p\(position)"])
+        JoinRequest(id: MemberID(UInt64(100 + position)), peerURLs: ["http://p\(position)"])
     }
 
     @Test func aMemberIsAddedOnlyIfAMajorityWantsIt() {

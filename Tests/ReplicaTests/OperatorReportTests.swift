@@ -1,4 +1,5 @@
 // What the replica tells operators and clients about leaders, members, users and leases, with all its numbers.
+import MoonraftBase
 import MoonraftStateMachine
 import MoonraftText
 import Testing
@@ -8,79 +9,87 @@ import Testing
 @testable import MoonraftSimulation
 
 @Suite struct OperatorReportTests {
-    private func name(_ id: NodeID) -> MemberName { MemberName(id: id, name: "m\(id)") }
+    private func name(_ id: MemberID) -> MemberName { MemberName(id: id, name: "m\(id)") }
 
     // MARK: Leaders
 
     /// The log events of member 1, whose election timeout is 1000.
     private func logEvents(
-        _ leadership: inout Leadership, leader: NodeID?, term: Term, at now: UInt64, heard: UInt64? = nil,
+        _ leadership: inout Leadership, leader: MemberID?, term: Term, at now: Instant, heard: UInt64? = nil,
         isMember: Bool = true
     ) -> [NodeLogEvent] {
         leadership.changed(
             to: SoftState(role: leader == 1 ? .leader : .follower, term: term, leader: leader), own: 1,
-            isMember: isMember, now: now, electionNanoseconds: 1000, heard: { _ in heard }, name: name)
+            isMember: isMember, now: now, electionTimeout: .microseconds(1), heard: { _ in heard.map(Instant.init) },
+            name: name)
     }
 
-    private func following(_ leader: NodeID) -> Leadership {
-        var leadership = Leadership(now: 0)
-        _ = logEvents(&leadership, leader: leader, term: 2, at: 0)
+    private func following(_ leader: MemberID) -> Leadership {
+        var leadership = Leadership(now: .distantPast)
+        _ = logEvents(&leadership, leader: leader, term: 2, at: .distantPast)
         return leadership
     }
 
     @Test func anElectionSaysHowLongThereWasNoLeader() {
-        var state = Leadership(now: 100)
-        #expect(logEvents(&state, leader: nil, term: 1, at: 150).isEmpty)
+        var state = Leadership(now: Instant(nanoseconds: 100))
+        #expect(logEvents(&state, leader: nil, term: 1, at: Instant(nanoseconds: 150)).isEmpty)
         #expect(
-            logEvents(&state, leader: 2, term: 2, at: 400) == [
-                .leaderElected(name(2), term: 2, previous: nil, withoutLeader: 300)
+            logEvents(&state, leader: 2, term: 2, at: Instant(nanoseconds: 400)) == [
+                .leaderElected(name(2), term: 2, previous: nil, withoutLeader: .nanoseconds(300))
             ])
-        #expect(logEvents(&state, leader: 2, term: 2, at: 450).isEmpty)
+        #expect(logEvents(&state, leader: 2, term: 2, at: Instant(nanoseconds: 450)).isEmpty)
         #expect(
-            logEvents(&state, leader: 3, term: 3, at: 500) == [
-                .leaderElected(name(3), term: 3, previous: name(2), withoutLeader: 0)
+            logEvents(&state, leader: 3, term: 3, at: Instant(nanoseconds: 500)) == [
+                .leaderElected(name(3), term: 3, previous: name(2), withoutLeader: .zero)
             ])
-        #expect(logEvents(&state, leader: nil, term: 4, at: 2000) == [.leaderLost(name(3), term: 3, .silent(nil))])
-        #expect(logEvents(&state, leader: nil, term: 5, at: 2100).isEmpty)
         #expect(
-            logEvents(&state, leader: 1, term: 5, at: 2250) == [
-                .leaderElected(name(1), term: 5, previous: nil, withoutLeader: 250)
+            logEvents(&state, leader: nil, term: 4, at: Instant(nanoseconds: 2000)) == [
+                .leaderLost(name(3), term: 3, .silent(nil))
+            ])
+        #expect(logEvents(&state, leader: nil, term: 5, at: Instant(nanoseconds: 2100)).isEmpty)
+        #expect(
+            logEvents(&state, leader: 1, term: 5, at: Instant(nanoseconds: 2250)) == [
+                .leaderElected(name(1), term: 5, previous: nil, withoutLeader: .nanoseconds(250))
             ])
     }
 
     @Test func aLeaderThatWasHeardWithinHalfATimeoutWasReplacedAndNotSilent() {
-        for (now, loss) in [(1499, .laterTerm(from: name(3))), (1500, .silent(500))] as [(UInt64, LeaderLoss)] {
+        for (now, loss) in [(1499, .laterTerm(from: name(3))), (1500, .silent(.nanoseconds(500)))]
+            as [(UInt64, LeaderLoss)]
+        {
             var state = following(2)
             state.termRaised(by: 3, handingOverTo: nil)
             #expect(
-                logEvents(&state, leader: nil, term: 3, at: now, heard: 1000) == [.leaderLost(name(2), term: 2, loss)])
+                logEvents(&state, leader: nil, term: 3, at: Instant(nanoseconds: now), heard: 1000) == [
+                    .leaderLost(name(2), term: 2, loss)
+                ])
         }
     }
 
     @Test func aLeaderKnowsWhyItNoLongerLeads() {
         var removed = following(1)
         #expect(
-            logEvents(&removed, leader: nil, term: 2, at: 9, isMember: false) == [
+            logEvents(&removed, leader: nil, term: 2, at: Instant(nanoseconds: 9), isMember: false) == [
                 .leaderLost(name(1), term: 2, .removed)
             ])
         var replaced = following(1)
         replaced.termRaised(by: 3, handingOverTo: nil)
         #expect(
-            logEvents(&replaced, leader: 3, term: 3, at: 9) == [
+            logEvents(&replaced, leader: 3, term: 3, at: Instant(nanoseconds: 9)) == [
                 .leaderLost(name(1), term: 2, .laterTerm(from: name(3))),
-                .leaderElected(name(3), term: 3, previous: name(1), withoutLeader: 0),
+                .leaderElected(name(3), term: 3, previous: name(1), withoutLeader: .zero),
             ])
     }
 
     @Test func theReasonOfOneLossIsNotGivenForTheNext() {
         var state = following(1)
-        state.stalled = 7
+        state.stalled = .nanoseconds(7)
         state.termRaised(by: 3, handingOverTo: 3)
-        _ = logEvents(&state, leader: nil, term: 3, at: 9)
-        _ = logEvents(&state, leader: 1, term: 4, at: 10)
+        _ = logEvents(&state, leader: nil, term: 3, at: Instant(nanoseconds: 9))
+        _ = logEvents(&state, leader: 1, term: 4, at: Instant(nanoseconds: 10))
         #expect(
-            logEvents(&state, leader: nil, term: 4, at: 11) == [
-                .leaderLost(name(1), term: 4, .noMajority(electionTimeout: 1000))
+            logEvents(&state, leader: nil, term: 4, at: Instant(nanoseconds: 11)) == [
+                .leaderLost(name(1), term: 4, .noMajority(electionTimeout: .microseconds(1)))
             ])
     }
 
@@ -104,7 +113,7 @@ import Testing
             late.append(try cluster.replica(1).statistics.lateHeartbeats)
         }
         #expect(late == [0, 2, 4, 6], "two intervals are not late yet")
-        #expect(cluster.logEvents[1] == [.stoodStill(1100 * Cluster.millisecond)])
+        #expect(cluster.logEvents[1] == [.stoodStill(.milliseconds(1100))])
     }
 
     @Test func messagesThatRaftRejectsAreCountedAndThoseOfRemovedMembersAreNotLogged() throws {
@@ -113,7 +122,7 @@ import Testing
         cluster.crash(3)
         let replica = try cluster.replica(1)
         let before = replica.statistics.rejectedMessages
-        let complaints = try ([3, 0x1F] as [NodeID]).map { sender in
+        let complaints = try ([3, 0x1F] as [MemberID]).map { sender in
             let message = Message(from: sender, to: 1, term: replica.term, body: .readRequest(id: 1))
             return try cluster.effects(of: .received(.raft(message)), at: 1).warnings.first?.prefix(21)
         }
@@ -198,7 +207,7 @@ import Testing
 
     @Test(arguments: [0, 3000] as [UInt64]) func anInitialMemberSaysForWhomItWaits(limit: UInt64) throws {
         let cluster = Cluster()
-        cluster.configure = { $0.replica.bootstrapWaitMilliseconds = limit }
+        cluster.configure = { $0.replica.bootstrapWait = .milliseconds(limit) }
         try cluster.startAll()
         let hello = PeerHello(peer: 2, peerInfo: try cluster.replica(2).peerInfo, handshake: 1)
         try cluster.give(.receivedHello(hello), to: 1)

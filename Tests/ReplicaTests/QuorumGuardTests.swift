@@ -1,4 +1,5 @@
 // The expected values follow from mayAddMember, mayRemoveMember and mayPromoteMember of etcd 3.7.1.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -9,7 +10,7 @@ import Testing
     /// - Parameter voters: one letter each, with ids from 1. `u` is up, `d` is down, and `n` has never started.
     private func rejection(_ voters: String, _ change: MembershipChange) -> NodeError? {
         let voters = voters.enumerated().map {
-            QuorumGuard.Voter(id: NodeID($0 + 1), hasStarted: $1 != "n", isReachable: $1 == "u")
+            QuorumGuard.Voter(id: MemberID(UInt64($0 + 1)), hasStarted: $1 != "n", isReachable: $1 == "u")
         }
         return QuorumGuard(voters: voters).rejection(of: change)
     }

@@ -1,5 +1,6 @@
 // The leader keeps the writes of all members within its quota. A test sets the measured size of the database by hand.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -28,7 +29,7 @@ import Testing
     private let delete = Command.encode(kind: .deleteRange, body: [0x0A, 1, 0x7A])
 
     /// Gives the commands to a member in one turn.
-    private func propose(_ entries: [[UInt8]], by id: NodeID) throws -> [Asked] {
+    private func propose(_ entries: [[UInt8]], by id: MemberID) throws -> [Asked] {
         let asked = entries.map { _ in Asked() }
         for (entry, waiter) in zip(entries, asked) {
             try cluster.replica(id).handle(.propose(Proposal(entry: entry, waiter: waiter)), now: cluster.now)
@@ -48,8 +49,8 @@ import Testing
         #expect(try cluster.replica(1).lastIndex == before + 2)
     }
 
-    @Test(arguments: [1, 2] as [NodeID])
-    func postponedWritesAreAppliedOnceIfTheyFitAndHoldUpNoDeletion(member: NodeID) throws {
+    @Test(arguments: [1, 2] as [MemberID])
+    func postponedWritesAreAppliedOnceIfTheyFitAndHoldUpNoDeletion(member: MemberID) throws {
         let keys = ["a", "b", "c", "d", "e"]
         let asked = try propose([put("a"), put("b"), put("c"), put("d"), delete, put("e")], by: member)
         #expect(asked.map(\.wasApplied) == [true, true, false, false, true, false])

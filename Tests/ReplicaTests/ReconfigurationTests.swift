@@ -1,4 +1,5 @@
 // Which changes of members and of the leader are rejected, with etcd's errors, and how a member ends its work.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -6,7 +7,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct ReconfigurationTests {
-    @Test(arguments: [1, 2] as [NodeID]) func eachWrongChangeHasItsOwnError(member: NodeID) throws {
+    @Test(arguments: [1, 2] as [MemberID]) func eachWrongChangeHasItsOwnError(member: MemberID) throws {
         let cluster = try Cluster.led()
         #expect(try cluster.change(.newLearner(9)).memberIDs == [1, 2, 3, 9])
         let twin = Member(id: 8, name: "", peerURLs: ["http://m2"], clientURLs: [])
@@ -161,10 +162,10 @@ import Testing
         try cluster.pass(ticks: 10)
         #expect(replica.role == .leader)
 
-        let later = cluster.now + 100 * Cluster.millisecond
+        let later = cluster.now + .milliseconds(100)
         replica.tick(now: later)
         let lost = NodeLogEvent.leaderLost(
-            MemberName(id: 1, name: "m1"), term: replica.term, .diskStalled(1100 * Cluster.millisecond))
+            MemberName(id: 1, name: "m1"), term: replica.term, .diskStalled(.milliseconds(1100)))
         #expect(replica.takeEffects(now: later).logEvents == (members == 1 ? [] : [lost]))
         #expect(replica.statistics.stallResignations == (members == 1 ? 0 : 1))
     }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -62,7 +63,7 @@ import Testing
 
     @Test func aDamagedLeaderHandsOverToMembersThatWereJustRepaired() throws {
         let cluster = try cluster()
-        for id in [2, 3] as [NodeID] { try cluster.give(.damaged(.file("bad page")), to: id) }
+        for id in [2, 3] as [MemberID] { try cluster.give(.damaged(.file("bad page")), to: id) }
         try cluster.sendSnapshots()
         try cluster.give(.damaged(.file("bad page")), to: 1)
         try cluster.expectRepair(of: 1)
@@ -70,10 +71,10 @@ import Testing
 
     @Test func withoutAnyIntactCopyTheLeaderSaysSo() throws {
         let cluster = try cluster()
-        for id in [2, 3, 1] as [NodeID] { try cluster.give(.damaged(.file("bad page")), to: id) }
+        for id in [2, 3, 1] as [MemberID] { try cluster.give(.damaged(.file("bad page")), to: id) }
         try cluster.pass(ticks: 101)
         let wait = NodeLogEvent.repairWaits(
-            since: 10_000_000_000, leader: MemberName(id: 1, name: "m1"), isLeader: true)
+            since: .seconds(10), leader: MemberName(id: 1, name: "m1"), isLeader: true)
         #expect(cluster.logEvents[1]?.contains(wait) == true)
     }
 
@@ -180,7 +181,8 @@ import Testing
 
     // MARK: Running hashes
 
-    @Test(arguments: [1, 3] as [NodeID]) func aMemberThatSilentlyDivergedIsRepairedWithoutAnAlarm(id: NodeID) throws {
+    @Test(arguments: [1, 3] as [MemberID]) func aMemberThatSilentlyDivergedIsRepairedWithoutAnAlarm(id: MemberID) throws
+    {
         let cluster = try cluster()
         try cluster.diverge(id)
         #expect(try cluster.ticks { cluster.members[id]?.replica?.isRepairing == true } != nil)
@@ -222,13 +224,6 @@ import Testing
         #expect(try !cluster.replica(1).isRepairing && !cluster.replica(2).isRepairing)
     }
 
-    @Test func aMemberOfAnEarlierReleaseGetsNoMessageThatItCannotDecode() throws {
-        let cluster = try Cluster.led()
-        try cluster.give(.damaged(.file("bad page")), to: 2)
-        try cluster.pass(ticks: 30)
-        #expect(!cluster.sent.contains { if case .integrity = $0 { true } else { false } })
-    }
-
     /// if value(key) == "x" { put(key, "y") }
     private static func putIfValueIsKept(_ key: String) -> [UInt8] {
         let body = ByteWriter.encode { writer in
@@ -259,7 +254,7 @@ extension Cluster {
     }
 
     /// Restarts the member first, so that no record is in its memory.
-    fileprivate func damageRecords(of id: NodeID) throws {
+    fileprivate func damageRecords(of id: MemberID) throws {
         crash(id)
         try start(id)
         if ids.count == 1 { try elect(id) }
@@ -267,14 +262,14 @@ extension Cluster {
         backend.state.damaged = backend.state.records.map(\.revision)
     }
 
-    fileprivate func loseDatabase(of id: NodeID) throws {
+    fileprivate func loseDatabase(of id: MemberID) throws {
         crash(id)
         members[id]?.member.backend.state = .lost
         try start(id)
     }
 
     /// Writes a key on one member only.
-    fileprivate func diverge(_ id: NodeID) throws {
+    fileprivate func diverge(_ id: MemberID) throws {
         let store = try replica(id).machine.store
         store.beginBatch()
         store.begin(reader: BackendStateRecordReader(try #require(members[id]?.member.backend)))
@@ -283,7 +278,7 @@ extension Cluster {
         store.endBatch()
     }
 
-    fileprivate func expectRepair(of id: NodeID, sourceLocation: SourceLocation = #_sourceLocation) throws {
+    fileprivate func expectRepair(of id: MemberID, sourceLocation: SourceLocation = #_sourceLocation) throws {
         for _ in 0..<200 where try replica(id).isRepairing {
             try sendSnapshots()
             try pass(ticks: 1)

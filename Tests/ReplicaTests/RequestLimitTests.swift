@@ -1,4 +1,5 @@
 // Every queue of the replica has a limit. The last request that fits is served, and the next one is rejected.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,7 +8,7 @@ import Testing
 
 @Suite struct RequestLimitTests {
     /// Gives all requests to a member in one turn.
-    private func together(_ count: Int, _ cluster: Cluster, at id: NodeID, _ request: (Int, Asked) -> ReplicaInput)
+    private func together(_ count: Int, _ cluster: Cluster, at id: MemberID, _ request: (Int, Asked) -> ReplicaInput)
         throws -> [Asked]
     {
         let asked = (0..<count).map { _ in Asked() }
@@ -18,11 +19,11 @@ import Testing
         return asked
     }
 
-    private func proposeTogether(_ entries: [[UInt8]], _ cluster: Cluster, at id: NodeID) throws -> [Asked] {
+    private func proposeTogether(_ entries: [[UInt8]], _ cluster: Cluster, at id: MemberID) throws -> [Asked] {
         try together(entries.count, cluster, at: id) { .propose(Proposal(entry: entries[$0], waiter: $1)) }
     }
 
-    @Test(arguments: [1, 2] as [NodeID]) func onlySoManyProposalsWait(member: NodeID) throws {
+    @Test(arguments: [1, 2] as [MemberID]) func onlySoManyProposalsWait(member: MemberID) throws {
         let cluster = try Cluster.led { $0.replica.maxPendingProposals = 3 }
         cluster.loseAppends()
         let asked = try (0..<4).map { try cluster.put("k\($0)", by: member) }
@@ -60,10 +61,10 @@ import Testing
 
     @Test func writesStopWhileTheBackendIsTooFarBehind() throws {
         let cluster = try Cluster.led { options in
-            options.replica.backendIntervalMilliseconds = 3_600_000
+            options.replica.backendInterval = .seconds(3600)
             if options.memberID == 1 { options.replica.maxPendingBytes = 0 }
         }
-        for member in [1, 2] as [NodeID] {
+        for member in [1, 2] as [MemberID] {
             #expect(try cluster.put("a", by: member).wasApplied)
             #expect(try cluster.put("a", by: 1).rejection == .tooManyRequests)
             #expect(try cluster.put("a", by: 2).rejection == .tooManyRequests)
@@ -111,8 +112,8 @@ import Testing
     }
 
     /// A follower adds a tag of 16 bytes to the entry.
-    @Test(arguments: [(member: 1, largest: 100), (member: 2, largest: 84)] as [(member: NodeID, largest: Int)])
-    func anEntryThatIsTooLargeFailsAlone(member: NodeID, largest: Int) throws {
+    @Test(arguments: [(member: 1, largest: 100), (member: 2, largest: 84)] as [(member: MemberID, largest: Int)])
+    func anEntryThatIsTooLargeFailsAlone(member: MemberID, largest: Int) throws {
         let cluster = try Cluster.led { $0.raft.maxEntryBytes = 100 }
         let asked = try proposeTogether([20, largest + 1, largest].map(putEntry), cluster, at: member)
         #expect(asked.map(\.wasApplied) == [true, false, true])
@@ -141,7 +142,7 @@ import Testing
     }
 
     @Test func aListHasOneToSixteenChanges() throws {
-        func list(_ count: Int) -> ChangeList { ChangeList((0..<count).map { .remove(UInt64($0) + 1) }) }
+        func list(_ count: Int) -> ChangeList { ChangeList((0..<count).map { .remove(MemberID(UInt64($0) + 1)) }) }
         #expect(list(0).encoded == nil && list(17).encoded == nil)
         for count in [1, 16] { #expect(ChangeList(decoding: try #require(list(count).encoded)) == list(count)) }
         let long = ChangeList([

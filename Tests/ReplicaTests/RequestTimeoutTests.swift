@@ -1,4 +1,5 @@
 // Every request gets one response: when it is served, when its time of seven seconds is over, or when the member stops.
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -7,7 +8,7 @@ import Testing
 
 @Suite struct RequestTimeoutTests {
     /// A write, a read, two questions about a lease and a change of members.
-    private func oneOfEachKind(_ cluster: Cluster, at id: NodeID) throws -> [Asked] {
+    private func oneOfEachKind(_ cluster: Cluster, at id: MemberID) throws -> [Asked] {
         [
             try cluster.put("a", by: id), try cluster.ask(id) { .read($0) },
             try cluster.ask(id) { .leaseRenew(7, $0) },
@@ -124,7 +125,7 @@ import Testing
         try cluster.startAll()
         if place != .withoutLeader { try cluster.elect(1) }
         cluster.passes = { _ in false }
-        let id: NodeID = place == .leader ? 1 : 2
+        let id: MemberID = place == .leader ? 1 : 2
         var asked = try oneOfEachKind(cluster, at: id) + oneOfEachKind(cluster, at: id)
         for _ in 0..<2 { asked.append(try cluster.ask(id) { .defragment($0) }) }
         if place == .leader { asked.append(try cluster.ask(id) { .transferLeadership(to: 3, $0) }) }

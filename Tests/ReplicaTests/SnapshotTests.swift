@@ -1,6 +1,7 @@
 // Sending and installing snapshots, and recovery: which responses must not be wrong, and which errors must not stop a
 // member.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -15,7 +16,7 @@ import Testing
         cluster.configure = { options in
             options.raft.maxRetainedEntries = 2
             options.raft.maxCatchUpEntries = 2
-            options.replica.backendIntervalMilliseconds = 50
+            options.replica.backendInterval = .milliseconds(50)
         }
         try cluster.startAll()
         try cluster.elect(1)
@@ -82,9 +83,9 @@ import Testing
         cluster.configure = { options in
             options.raft.maxRetainedEntries = 2
             options.raft.maxCatchUpEntries = 2
-            options.replica.backendIntervalMilliseconds = 50
-            options.replica.snapshotRetryMinimumMilliseconds = 200
-            options.replica.snapshotRetryMaximumMilliseconds = 1000
+            options.replica.backendInterval = .milliseconds(50)
+            options.replica.firstSnapshotRetry = .milliseconds(200)
+            options.replica.maxSnapshotRetry = .seconds(1)
         }
         try cluster.startAll()
         try cluster.elect(1)
@@ -133,7 +134,7 @@ import Testing
             options.raft.maxCatchUpEntries = entries
             options.raft.maxRetainedBytes = bytes
             options.raft.maxInflightBytes = min(bytes - 1, options.raft.maxInflightBytes)
-            options.replica.backendIntervalMilliseconds = 50
+            options.replica.backendInterval = .milliseconds(50)
         }
         try cluster.startAll()
         try cluster.elect(1)
@@ -205,28 +206,35 @@ import Testing
     @Test func anInterruptedTransferIsRepeatedAtOnceWhileItMakesProgress() {
         var retries = SnapshotRetries()
         func isDueAtOnce(afterReusing bytes: UInt64) -> Bool {
-            retries.failed(7, reusedBytes: bytes, now: 1000, first: 10, longest: 500)
-            return retries.takeDue(now: 1000) == [7]
+            retries.failed(
+                7, reusedBytes: bytes, now: Instant(nanoseconds: 1000),
+                backoff: Backoff(first: .nanoseconds(10), max: .nanoseconds(500)))
+            return retries.takeDue(now: Instant(nanoseconds: 1000)) == [7]
         }
         #expect([0, 100, 200, 200, 200, 300].map(isDueAtOnce) == [true, true, true, false, false, true])
     }
 
     @Test func retriesAreKeptForEachMember() {
         var retries = SnapshotRetries()
-        for _ in 0..<100 { retries.failed(7, now: 1000, first: 10, longest: 500) }
-        retries.failed(8, now: 1000, first: 10, longest: 500)
-        #expect(retries.takeDue(now: 1009) == [])
-        #expect(retries.takeDue(now: 1010) == [8])
-        #expect(retries.takeDue(now: 1499) == [])
-        #expect(retries.takeDue(now: 1500) == [7])
-        #expect(retries.takeDue(now: .max) == [])
-        retries.failed(8, now: 2000, first: 10, longest: 500)
-        #expect(retries.takeDue(now: 2019) == [])
+        for _ in 0..<100 {
+            retries.failed(
+                7, now: Instant(nanoseconds: 1000), backoff: Backoff(first: .nanoseconds(10), max: .nanoseconds(500)))
+        }
+        retries.failed(
+            8, now: Instant(nanoseconds: 1000), backoff: Backoff(first: .nanoseconds(10), max: .nanoseconds(500)))
+        #expect(retries.takeDue(now: Instant(nanoseconds: 1009)) == [])
+        #expect(retries.takeDue(now: Instant(nanoseconds: 1010)) == [8])
+        #expect(retries.takeDue(now: Instant(nanoseconds: 1499)) == [])
+        #expect(retries.takeDue(now: Instant(nanoseconds: 1500)) == [7])
+        #expect(retries.takeDue(now: .distantFuture) == [])
+        retries.failed(
+            8, now: Instant(nanoseconds: 2000), backoff: Backoff(first: .nanoseconds(10), max: .nanoseconds(500)))
+        #expect(retries.takeDue(now: Instant(nanoseconds: 2019)) == [])
         retries.succeeded(8)
-        #expect(retries.takeDue(now: .max) == [])
-        retries.failed(7, now: 0, first: 10, longest: 500)
+        #expect(retries.takeDue(now: .distantFuture) == [])
+        retries.failed(7, now: .distantPast, backoff: Backoff(first: .nanoseconds(10), max: .nanoseconds(500)))
         retries.keep([8])
-        #expect(retries.takeDue(now: .max) == [])
+        #expect(retries.takeDue(now: .distantFuture) == [])
     }
 
     /// Without its backend a member does not know the membership. If it bootstrapped a cluster of its own, there would

@@ -12,7 +12,7 @@ import Testing
     ) -> [Int?] {
         (0..<ticks).map { _ in
             if let latency = milliseconds((throttle.bytesPerSecond ?? .max) >> 20) {
-                throttle.observe(nanoseconds: latency * 1_000_000)
+                throttle.observe(.nanoseconds(latency * 1_000_000))
             }
             throttle.tick(isTransferring: isTransferring)
             return throttle.bytesPerSecond.map { $0 >> 20 }

@@ -1,5 +1,6 @@
 // The counters for operators mean the same as in etcd.
 
+import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
@@ -47,10 +48,10 @@ import Testing
 
     @Test func theAgesOfEntriesStayWithinTheirBound() {
         var ages = LogAges()
-        for number in 1...10_000 { ages.note(UInt64(number), at: UInt64(number) * 10) }
-        let oldest = ages.time(of: 1) ?? 0
+        for number in 1...10_000 { ages.note(UInt64(number), at: Instant(nanoseconds: UInt64(number) * 10)) }
+        let oldest = ages.time(of: 1)?.nanoseconds ?? 0
         #expect(oldest >= 10 && oldest <= 100_000)
-        #expect(ages.time(of: 10_000) == 100_000)
+        #expect(ages.time(of: 10_000)?.nanoseconds == 100_000)
         ages.forget(through: 10_000)
         #expect(ages.time(of: 1) == nil)
     }
@@ -84,7 +85,7 @@ import Testing
 
 extension Cluster {
     /// The leader's last report about a member.
-    fileprivate func lag(of id: NodeID) throws -> FollowerLag? {
+    fileprivate func lag(of id: MemberID) throws -> FollowerLag? {
         let leader = try #require(ids.first { members[$0]?.replica?.role == .leader })
         return try replica(leader).reportedLag.first { $0.member == id }
     }

@@ -1,6 +1,7 @@
 // Each setting on both sides of its bounds, each rule between settings at its limit, and every spelling of a value.
 import Foundation
 import Logging
+import MoonraftBase
 import Testing
 
 @testable import MoonraftLogging

@@ -1,5 +1,6 @@
 // The checker must detect violations.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -8,7 +9,7 @@ import Testing
 @testable import MoonraftSimulation
 
 @Suite struct CheckerTests {
-    private func log(_ entries: [Entry], term: Term = 1, vote: NodeID = 0) -> LogMirror {
+    private func log(_ entries: [Entry], term: Term = 1, vote: MemberID = 0) -> LogMirror {
         var log = LogMirror(snapshotIndex: 1, snapshotTerm: 1, entries: entries)
         log.durableTerm = term
         log.durableVote = vote

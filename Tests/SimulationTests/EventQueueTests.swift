@@ -1,3 +1,4 @@
+import MoonraftBase
 import Testing
 
 @testable import MoonraftSimulation

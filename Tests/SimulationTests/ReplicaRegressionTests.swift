@@ -1,5 +1,6 @@
 // Bugs of the replica that the simulator found, each reproduced with a few inputs.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -11,10 +12,10 @@ import Testing
 private struct Bench {
     let simulation = Simulation(seed: 1, operations: 0, isTraced: false)
     let replica: Replica
-    var now: UInt64 = 1_000_000_000_000
+    var now: Instant = Instant(nanoseconds: 1_000_000_000_000)
 
     /// Member `id` of the initial members 1, 2 and 3.
-    init(member id: NodeID) throws {
+    init(member id: MemberID) throws {
         let initialMembers = (1...3).map { Simulation.describe($0) }
         let member = SimulatedMember(id: id, initialMembers: initialMembers)
         simulation.start(member)
@@ -33,7 +34,7 @@ private struct Bench {
         return all
     }
 
-    mutating func feed(_ body: Message.Body, from sender: NodeID, term: Term) -> [Effects] {
+    mutating func feed(_ body: Message.Body, from sender: MemberID, term: Term) -> [Effects] {
         feed(.received(.raft(Message(from: sender, to: replica.raft.id, term: term, body: body))))
     }
 }
@@ -85,15 +86,15 @@ private struct Bench {
         #expect(applied.flatMap(\.applied).count == 1)
         let snapshot = SnapshotMetadata(index: 50, term: 2, confState: ConfState(voters: [1, 2, 3]))
         _ = bench.feed(.snapshotArrived(Message(from: 2, to: 1, term: 2, body: .snapshot(snapshot))))
-        bench.now += 10 * second
+        bench.now += .nanoseconds(10 * second)
         bench.replica.tick(now: bench.now)
         #expect(bench.replica.nextWake > bench.now)
     }
 
     /// Leaving through a joint configuration also needs the old majority, which may need the vote of the leaving
     /// member.
-    @Test(arguments: [NodeID(1), NodeID(2)])
-    func aLeavingMemberBelongsUntilTheJointConfigurationIsLeft(observer: NodeID) throws {
+    @Test(arguments: [MemberID(1), MemberID(2)])
+    func aLeavingMemberBelongsUntilTheJointConfigurationIsLeft(observer: MemberID) throws {
         var bench = try Bench(member: observer)
         let list = ChangeList([.add(Simulation.describe(4)), .remove(1)])
         let tag = EntryTag(run: 5, number: 1)

@@ -1,5 +1,6 @@
 // A state machine with a backend in memory, driven as the replica drives it.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 
@@ -207,7 +208,7 @@ final class Machine {
     }
 
     @discardableResult
-    func alarm(_ action: AlarmAction, _ type: AlarmType?, member: UInt64 = 1) -> ApplyResult {
+    func alarm(_ action: AlarmAction, _ type: AlarmType?, member: MemberID = 1) -> ApplyResult {
         apply(Command.alarm(action, member: member, type: type))
     }
 

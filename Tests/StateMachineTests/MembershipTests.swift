@@ -1,6 +1,7 @@
 // Property: members are added, removed and changed by etcd's rules, the id of a removed member is never used again,
 // and all of this survives a restart and is part of a snapshot. Method: scenarios, bytes written by hand.
 
+import MoonraftBase
 import MoonraftKVCodec
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
 private func member(
     _ id: UInt64, _ peerURLs: String..., isLearner: Bool = false
 ) -> Member {
-    Member(id: id, name: "", peerURLs: peerURLs, clientURLs: [], isLearner: isLearner)
+    Member(id: MemberID(id), name: "", peerURLs: peerURLs, clientURLs: [], isLearner: isLearner)
 }
 
 @Suite struct MembershipTests {

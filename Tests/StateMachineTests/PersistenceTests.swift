@@ -72,6 +72,7 @@ import Testing
                 "meta confState []",
                 "meta consistent_index \(number(12))",
                 "meta currentRevision \(number(2))",
+                "meta newestCommand [\(FeatureLevel.oldest.rawValue)]",
                 "meta term \(number(1))",
             ])
         var records = 0

@@ -1,6 +1,7 @@
 // Property: the cluster's plugins take effect at one place in the log, when all members agree and not before. Method:
 // commands applied to one state machine, as the members and the leader propose them.
 
+import MoonraftBase
 import Testing
 
 @testable import MoonraftStateMachine
@@ -82,7 +83,7 @@ import Testing
     @Test func aMemberThatIsAwayDoesNotHoldItUp() {
         let machine = cluster()
         machine.apply(Command.pluginActivate(.set(1)))
-        for member in [1, 3] as [UInt64] { machine.apply(Command.pluginVote(1, by: member)) }
+        for member in [1, 3] as [UInt64] { machine.apply(Command.pluginVote(1, by: MemberID(member))) }
         machine.apply(Command.pluginConclude(1, absent: [2]))
         #expect(machine.state.plugins.active == 1)
     }

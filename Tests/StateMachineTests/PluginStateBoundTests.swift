@@ -1,4 +1,5 @@
 // The limits of the cluster's plugins on both sides of their values, and all that an activation reports and stores.
+import MoonraftBase
 import MoonraftKVCodec
 import Testing
 
@@ -120,7 +121,7 @@ import Testing
         #expect(machine.apply(Command.pluginActivate(.head)).effect == .pluginsProposed(expected))
         machine.apply(Command.pluginVote(7, by: 5, rejection: "late"))
         machine.apply(Command.pluginConclude(7, absent: [1, 2]))
-        for member in [2, 1, 2] as [UInt64] { machine.apply(Command.pluginVote(1, by: member)) }
+        for member in [2, 1, 2] as [UInt64] { machine.apply(Command.pluginVote(1, by: MemberID(member))) }
         machine.put("a", "1")
         expected.agreed = [1, 2]
         expected.revision = 2

@@ -1,5 +1,6 @@
 // Random but meaningful commands over a few keys and leases.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 
@@ -126,15 +127,15 @@ struct RandomCommands {
         case ..<95: return Command.compact(revision: revision - Int64(random.below(12)))
         case ..<98 where alarms:
             return Command.alarm(
-                random.chance(20) ? .activate : .deactivate, member: UInt64(random.below(2)),
+                random.chance(20) ? .activate : .deactivate, member: MemberID(UInt64(random.below(2))),
                 type: random.chance(50) ? .noSpace : .corrupt)
         case ..<99 where random.chance(30):
             return Command.memberURLs(
-                id: UInt64(1 + random.below(3)), ["http://\(random.below(3))"])
+                id: MemberID(UInt64(1 + random.below(3))), ["http://\(random.below(3))"])
         case ..<99:
             return Command.memberUpdate(
                 Member(
-                    id: UInt64(1 + random.below(3)), name: value(), peerURLs: [],
+                    id: MemberID(UInt64(1 + random.below(3))), name: value(), peerURLs: [],
                     clientURLs: ["http://\(random.below(9))"]))
         case ..<100 where random.chance(60): return Command.clusterVersion("3.\(random.below(9)).0")
         default: return []
@@ -149,10 +150,10 @@ extension RandomCommands {
         case 0, 1:
             return .add(
                 Member(
-                    id: id, name: "", peerURLs: ["http://\(random.below(12))"], clientURLs: [],
+                    id: MemberID(id), name: "", peerURLs: ["http://\(random.below(12))"], clientURLs: [],
                     isLearner: random.chance(50)))
-        case 2: return .remove(id)
-        case 3: return .promote(id)
+        case 2: return .remove(MemberID(id))
+        case 3: return .promote(MemberID(id))
         default: return nil
         }
     }

@@ -1,5 +1,6 @@
 // Requests as values that a test can read, their protobuf form, and responses as text.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftStateMachine
 
@@ -320,10 +321,10 @@ enum Response {
             var lines: [String] = []
             while let tag = try reader.next() {
                 var inner = ProtoReader(try reader.slice(tag))
-                var member: UInt64 = 0
+                var member: MemberID = 0
                 var type: Int64 = 0
                 while let tag = try inner.next() {
-                    if tag.field == 1 { member = try inner.uint64(tag) }
+                    if tag.field == 1 { member = MemberID(try inner.uint64(tag)) }
                     if tag.field == 2 { type = try inner.int64(tag) }
                 }
                 lines.append("\(member):\(type)")

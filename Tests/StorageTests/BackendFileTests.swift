@@ -318,7 +318,7 @@ import Testing
         let tight = try BackendCheck(backend, maxGrowthBytes: 64 << 10)
         let roomy = try BackendCheck(backend, maxGrowthBytes: 16 << 20)
         try put(.meta, [UInt8](repeating: 1, count: 1 << 20))
-        #expect(backend.enforceReadLimits(now: 0).map(\.limit) == [.growth])
+        #expect(backend.enforceReadLimits(now: .distantPast).map(\.limit) == [.growth])
 
         // Only a check that still reads the pages of the records finds this damage.
         let url = URL(fileURLWithPath: BackendFiles.data(path))

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBase
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftStorage
@@ -138,7 +139,7 @@ extension BackendReader {
         let snapshot = try backend.snapshot()
         _ = try bytes(snapshot)
         try backend.fill(from: 1000, count: 3000, mark: "b")
-        #expect(backend.enforceReadLimits(now: 0).map(\.limit) == [.growth])
+        #expect(backend.enforceReadLimits(now: .distantPast).map(\.limit) == [.growth])
         let error = #expect(throws: DiskError.self) { _ = try bytes(snapshot) }
         #expect(error?.reason == .snapshotTooOld)
         // A snapshot that begins now is complete.
@@ -158,14 +159,15 @@ extension BackendReader {
             return try backend.sizes().allocatedBytes - before
         }
         let snapshot = try backend.snapshot()
-        #expect(backend.enforceReadLimits(now: 0).isEmpty)
+        #expect(backend.enforceReadLimits(now: .distantPast).isEmpty)
         #expect(try growthOfRewrites() > 0)
-        #expect(backend.enforceReadLimits(now: 30_000_000_000).isEmpty)
-        #expect(backend.enforceReadLimits(now: 31_000_000_000).map(\.limit) == [.progress])
+        #expect(backend.enforceReadLimits(now: Instant(nanoseconds: 30_000_000_000)).isEmpty)
+        #expect(backend.enforceReadLimits(now: Instant(nanoseconds: 31_000_000_000)).map(\.limit) == [.progress])
         #expect(try growthOfRewrites() == 0)
         #expect(throws: DiskError.self) { _ = try bytes(snapshot) }
         #expect(throws: BackendError.self) { _ = try snapshot.get(.meta, key: "mark") }
-        #expect(backend.enforceReadLimits(now: 99_000_000_000).isEmpty, "an overrun is reported once")
+        #expect(
+            backend.enforceReadLimits(now: Instant(nanoseconds: 99_000_000_000)).isEmpty, "an overrun is reported once")
     }
 
     @Test func aReadThatOnlyTricklesEndsToo() throws {
@@ -173,7 +175,9 @@ extension BackendReader {
         let read = try backend.beginLongRead("trickle")
         let end = try (0..<100 as Range<UInt64>).first { step in
             try read.proceed()
-            return backend.enforceReadLimits(now: step * 20_000_000_000).map(\.limit) == [.duration]
+            return backend.enforceReadLimits(now: Instant(nanoseconds: step * 20_000_000_000)).map(\.limit) == [
+                .duration
+            ]
         }
         #expect(end == 31, "after ten minutes")
     }
@@ -243,7 +247,7 @@ extension BackendReader {
             while last < 100_000 {
                 try backend.fill(from: Int64(last + 1), count: 500, mark: "\(last)")
                 last += 500
-                _ = backend.enforceReadLimits(now: 0)
+                _ = backend.enforceReadLimits(now: .distantPast)
                 try read()
             }
         }

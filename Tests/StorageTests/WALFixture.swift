@@ -1,4 +1,5 @@
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftDisk
 import MoonraftStorage
 
@@ -121,7 +122,7 @@ struct RecordedLog {
     /// commit index, one with a received snapshot.
     mutating func fill() throws(WALError) {
         func state(_ term: UInt64, _ commit: UInt64) -> WALHardState {
-            WALHardState(term: term, vote: term, commit: commit)
+            WALHardState(term: term, vote: MemberID(term), commit: commit)
         }
         try write(TestBatch(hardState: state(1, 0), entries: entries(1...4, term: 1)))
         try write(TestBatch(hardState: state(1, 2), entries: entries(5...6, term: 1, bytes: 3)))

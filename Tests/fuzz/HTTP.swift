@@ -78,7 +78,7 @@ private final class Echo: CallHandler {
 }
 
 private func echo(_ request: HTTPRequest, _ responder: HTTPResponder) {
-    _ = request.timeoutNanoseconds
+    _ = request.timeout
     guard request.path == "/socket", let socket = responder.upgrade(headers: []) else {
         return responder.respond(200, body: request.body)
     }

@@ -1,6 +1,7 @@
 // Connections to the peer port: handshakes, messages, snapshots and lookups.
 
 import Glibc
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -12,7 +13,7 @@ import Synchronization
 
 /// Each part of an input is one frame: its kind, then its payload.
 func peerHarness() throws -> Harness {
-    func identity(_ id: NodeID) -> PeerIdentity {
+    func identity(_ id: MemberID) -> PeerIdentity {
         PeerIdentity(
             clusterID: 1, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"], productVersion: "1.2.3",
             lowestVersion: "1.0.0")
@@ -55,14 +56,14 @@ private final class AgreeingInbox: PeerInbox {
         if let handshake = hello.handshake { transport.withLock { $0 }?.respond(handshake: handshake, nil) }
     }
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
-    func snapshotArrived(_ message: Message, file: String, from: NodeID) { unlink(file) }
+    func snapshotSaved(took: Duration, syncTime: Duration) {}
+    func snapshotArrived(_ message: Message, file: String, from: MemberID) { unlink(file) }
     func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
-    func received(_ messages: [PeerMessage], from: NodeID) {}
-    func peerReachable(_ id: NodeID) {}
-    func receiving(from id: NodeID) {}
-    func peerUnreachable(_ id: NodeID) {}
+    func received(_ messages: [PeerMessage], from: MemberID) {}
+    func peerReachable(_ id: MemberID) {}
+    func receiving(from id: MemberID) {}
+    func peerUnreachable(_ id: MemberID) {}
     func receivedHello(_ peer: PeerIdentity) {}
     func report(_ event: NodeLogEvent) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}

@@ -168,7 +168,7 @@ function json.array(t) end
 ---@return boolean
 function json.is_array(value) end
 
----A function that returns the error in a JSON document, or nil; path of a field = its type.
+---Deprecated: use JSON Schema. A function that returns the error in a JSON document, or nil; path of a field = its type.
 ---@param fields table<string, string>
 ---@param closed? boolean
 ---@return fun(text: string): string?
@@ -874,17 +874,17 @@ function cred:metadata(name) end
 ---@field id string
 ---@field stage "decided"|"completed"
 ---@field time number
+---@field allowed boolean
 ---@field code integer
 ---@field message string?
----@field allowed boolean
 ---@field branch "success"|"failure"?
 ---@field deleted integer
 ---@field result_revision integer
 ---@field term integer
 ---@field index integer
 ---@field hooks_us integer
-    ---@field raft_us integer
-    ---@field total_us integer
+---@field raft_us integer
+---@field total_us integer
 local rec = {}
 
 ---Op `i`, from 1.

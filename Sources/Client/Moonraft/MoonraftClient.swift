@@ -85,7 +85,7 @@ public final class MoonraftClient: Service, Sendable {
 
 /// Repeats `body` for as long as the cluster is unavailable. It must be safe to repeat after an unknown outcome.
 func whileUnavailable<Output>(_ body: () async throws -> Output) async throws -> Output {
-    var backoff = Backoff()
+    var backoff = JitteredBackoff()
     while true {
         do {
             return try await body()

@@ -1,22 +1,24 @@
+import MoonraftBase
+
 /// The membership at some applied index.
 ///
 /// Outside a joint configuration `votersOutgoing` and `learnersNext` are empty. All arrays are sorted and have no
 /// duplicates. Invariant: a member is never in both `voters` and `learners`. `learnersNext` holds members of
 /// `votersOutgoing` that become learners when the joint configuration is left (etcd raft, confchange package).
 @usableFromInline package struct ConfState: Sendable, Equatable {
-    package private(set) var voters: [NodeID]
-    package private(set) var votersOutgoing: [NodeID]
-    @usableFromInline package private(set) var learners: [NodeID]
-    package private(set) var learnersNext: [NodeID]
+    package private(set) var voters: [MemberID]
+    package private(set) var votersOutgoing: [MemberID]
+    @usableFromInline package private(set) var learners: [MemberID]
+    package private(set) var learnersNext: [MemberID]
     /// Whether the leader leaves the joint configuration automatically once it is applied.
     package private(set) var autoLeave: Bool
 
     /// Makes a membership. The arrays may be in any order.
     package init(
-        voters: [NodeID] = [],
-        votersOutgoing: [NodeID] = [],
-        learners: [NodeID] = [],
-        learnersNext: [NodeID] = [],
+        voters: [MemberID] = [],
+        votersOutgoing: [MemberID] = [],
+        learners: [MemberID] = [],
+        learnersNext: [MemberID] = [],
         autoLeave: Bool = false
     ) {
         self.voters = Self.canonical(voters)
@@ -30,18 +32,18 @@
     package var isJoint: Bool { !votersOutgoing.isEmpty }
 
     /// All members that receive the log, sorted.
-    package var members: [NodeID] { Self.canonical(voters + votersOutgoing + learners) }
+    package var members: [MemberID] { Self.canonical(voters + votersOutgoing + learners) }
 
     /// Whether `id` votes in either half of the configuration.
-    package func isVoter(_ id: NodeID) -> Bool {
+    package func isVoter(_ id: MemberID) -> Bool {
         voters.contains(id) || votersOutgoing.contains(id)
     }
 
     /// Whether `id` receives the log without voting.
-    @inlinable package func isLearner(_ id: NodeID) -> Bool { learners.contains(id) }
+    @inlinable package func isLearner(_ id: MemberID) -> Bool { learners.contains(id) }
 
     /// Whether `id` belongs to the cluster in any role.
-    package func contains(_ id: NodeID) -> Bool { isVoter(id) || isLearner(id) }
+    package func contains(_ id: MemberID) -> Bool { isVoter(id) || isLearner(id) }
 
     /// Whether the arrays satisfy the invariants of this type.
     ///
@@ -57,8 +59,8 @@
         return !voters.isEmpty && !learners.contains(where: votersOutgoing.contains)
     }
 
-    private static func canonical(_ ids: [NodeID]) -> [NodeID] {
-        var result: [NodeID] = []
+    private static func canonical(_ ids: [MemberID]) -> [MemberID] {
+        var result: [MemberID] = []
         result.reserveCapacity(ids.count)
         for id in ids.sorted() where result.last != id { result.append(id) }
         return result
@@ -80,7 +82,7 @@ package enum ConfigChangeError: Error, Sendable, Equatable {
     /// More changes than `ConfigChange.maxChanges`.
     case tooManyChanges
     /// The learner has not caught up far enough to vote.
-    case learnerBehind(NodeID)
+    case learnerBehind(MemberID)
 }
 
 extension ConfState {

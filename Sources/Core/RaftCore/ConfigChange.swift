@@ -6,6 +6,8 @@
 //   offset 3  n × { kind: 0 add voter, 1 add learner, 2 remove; id: 8 bytes, little endian }
 //   then      context: all remaining bytes; only the host interprets them
 
+import MoonraftBase
+
 /// A membership change. A log entry carries it, and it takes effect when that entry is applied.
 ///
 /// A change without steps leaves the joint configuration.
@@ -33,9 +35,9 @@ package struct ConfigChange: Sendable, Equatable {
     /// One member's step in a change.
     package struct Step: Sendable, Equatable {
         package var kind: StepKind
-        package var id: NodeID
+        package var id: MemberID
 
-        package init(_ kind: StepKind, _ id: NodeID) {
+        package init(_ kind: StepKind, _ id: MemberID) {
             self.kind = kind
             self.id = id
         }
@@ -85,7 +87,7 @@ extension ConfigChange {
         for step in changes {
             bytes.append(step.kind.rawValue)
             for shift in stride(from: UInt64(0), to: 64, by: 8) {
-                bytes.append(UInt8(truncatingIfNeeded: step.id >> shift))
+                bytes.append(UInt8(truncatingIfNeeded: step.id.rawValue >> shift))
             }
         }
         return bytes + context
@@ -107,7 +109,7 @@ extension ConfigChange {
             guard let kind = StepKind(rawValue: bytes[start]) else { throw .unknownStep(bytes[start]) }
             var id: UInt64 = 0
             for offset in (1...8).reversed() { id = id << 8 | UInt64(bytes[start + offset]) }
-            changes.append(Step(kind, id))
+            changes.append(Step(kind, MemberID(id)))
         }
         self.init(changes, transition: transition, context: Array(bytes[end...]))
     }

@@ -8,6 +8,7 @@
 // the third one does.
 
 import DequeModule
+import MoonraftBase
 
 /// The batches in flight and the messages that wait for them.
 struct Durability: Sendable {
@@ -24,7 +25,7 @@ struct Durability: Sendable {
 
     /// The hard state in the last batch that was handed out.
     var writtenTerm: Term = 0
-    var writtenVote: NodeID = 0
+    var writtenVote: MemberID = 0
     var writtenCommit: LogIndex = 0
     /// A snapshot that the next batch must carry.
     var snapshot: SnapshotMetadata?

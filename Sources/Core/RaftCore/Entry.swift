@@ -1,5 +1,4 @@
-/// Identifies a member for its whole life. 0 means "none" and is never a member.
-@usableFromInline package typealias NodeID = UInt64
+import MoonraftBase
 
 /// An election term (Ongaro's thesis 3.3). It never decreases and is 0 before the first election.
 package typealias Term = UInt64
@@ -40,14 +39,14 @@ package struct Entry: Sendable, Equatable {
 package struct HardState: Sendable, Equatable {
     package var term: Term
     /// The candidate voted for in `term`; 0 when none.
-    package var vote: NodeID
+    package var vote: MemberID
     package var commit: LogIndex
 
     /// The hard state of an initial member that has never run. Use it with `RaftLog.bootstrap`.
     package static let bootstrap = HardState(term: 1, vote: 0, commit: 1)
 
     /// Makes a hard state. The defaults are those of a node that has never run.
-    package init(term: Term = 0, vote: NodeID = 0, commit: LogIndex = 0) {
+    package init(term: Term = 0, vote: MemberID = 0, commit: LogIndex = 0) {
         self.term = term
         self.vote = vote
         self.commit = commit

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// Why Raft cannot start with the data that was read back.
 package enum RestoreError: Error, Sendable, Equatable {
     /// The named field of the configuration is out of range.
@@ -19,11 +21,11 @@ package enum StepError: Error, Sendable, Equatable {
     /// The message is for another member, or its sender is this member or 0.
     case misaddressed
     /// Only members may send this message to the leader, and the sender is not one.
-    case unknownPeer(NodeID)
+    case unknownPeer(MemberID)
     /// A number is larger than any correct member can reach, or the entries are not contiguous.
     case malformed
     /// There are two leaders in one term. Safety is violated: stop this member.
-    case secondLeader(term: Term, known: NodeID, claims: NodeID)
+    case secondLeader(term: Term, known: MemberID, claims: MemberID)
     /// The leader has another entry in the place of a committed one. A majority has lost entries: do not follow it.
     case conflictBelowCommit(index: LogIndex, commit: LogIndex)
     /// The leader knows that this member had entries durably, but they are missing. Entries were lost: stop this
@@ -36,9 +38,9 @@ package enum StepError: Error, Sendable, Equatable {
 /// Why nothing was proposed. The log is unchanged, so it is safe to try again.
 package enum ProposalError: Error, Sendable, Equatable {
     /// Send the proposal to the leader instead, if one is known.
-    case notLeader(leader: NodeID?)
+    case notLeader(leader: MemberID?)
     /// Leadership is being transferred.
-    case transferring(to: NodeID)
+    case transferring(to: MemberID)
     /// `maxUncommittedBytes` has been reached.
     case uncommittedFull
     /// A payload exceeds `maxEntryBytes`.
@@ -66,7 +68,7 @@ package enum ReadIndexError: Error, Sendable, Equatable {
 
 /// Why leadership cannot be transferred.
 package enum TransferError: Error, Sendable, Equatable {
-    case notLeader(leader: NodeID?)
+    case notLeader(leader: MemberID?)
     /// The target is this member, which is already the leader.
     case alreadyLeader
     /// The target is not a member.

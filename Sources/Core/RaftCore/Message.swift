@@ -1,15 +1,17 @@
+import MoonraftBase
+
 /// A message between members.
 ///
 /// The network may lose, repeat, delay and reorder messages. The host must have authenticated the sender and
 /// checked the cluster id; Raft checks everything else.
 package struct Message: Sendable, Equatable {
-    package var from: NodeID
-    package var to: NodeID
+    package var from: MemberID
+    package var to: MemberID
     /// The sender's term. For a pre-vote request and its grant: the term that the candidate would start.
     package var term: Term
     package var body: Body
 
-    package init(from: NodeID, to: NodeID, term: Term, body: Body) {
+    package init(from: MemberID, to: MemberID, term: Term, body: Body) {
         self.from = from
         self.to = to
         self.term = term

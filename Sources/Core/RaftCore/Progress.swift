@@ -1,4 +1,5 @@
 import DequeModule
+import MoonraftBase
 
 /// What the leader knows about a member's log, and what it may send next (etcd raft, tracker package).
 ///
@@ -14,7 +15,7 @@ package struct Progress: Sendable {
         case snapshot(pending: LogIndex)
     }
 
-    package let id: NodeID
+    package let id: MemberID
     /// The member is known to have all entries up to here, durably.
     package private(set) var match: LogIndex = 0
     /// The next index to send.
@@ -44,7 +45,7 @@ package struct Progress: Sendable {
     var isHalted = false
 
     init(
-        id: NodeID, next: LogIndex, maxInflight: Int, maxInflightBytes: Int, isRecentlyActive: Bool
+        id: MemberID, next: LogIndex, maxInflight: Int, maxInflightBytes: Int, isRecentlyActive: Bool
     ) {
         self.id = id
         self.next = next

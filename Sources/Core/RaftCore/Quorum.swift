@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// Computes majorities for one set of voters, or for the two sets of a joint configuration.
 ///
 /// An empty set agrees to everything. A configuration that is not joint therefore needs no special case.
@@ -8,13 +10,13 @@ enum Quorum {
     }
 
     /// The highest number that a majority of both sets has reached.
-    static func reached(_ conf: ConfState, _ value: (NodeID) -> UInt64) -> UInt64 {
+    static func reached(_ conf: ConfState, _ value: (MemberID) -> UInt64) -> UInt64 {
         let incoming = reached(conf.voters, value)
         return conf.isJoint ? min(incoming, reached(conf.votersOutgoing, value)) : incoming
     }
 
     /// The highest number that a majority of `voters` has reached.
-    static func reached(_ voters: [NodeID], _ value: (NodeID) -> UInt64) -> UInt64 {
+    static func reached(_ voters: [MemberID], _ value: (MemberID) -> UInt64) -> UInt64 {
         let count = voters.count
         guard count > 1 else { return voters.first.map(value) ?? .max }
         // This runs for every acknowledgement, so it sorts a copy on the stack without an allocation. The buffer
@@ -35,14 +37,14 @@ enum Quorum {
     }
 
     /// The result of an election. `vote` returns nil for a voter that has not responded.
-    static func outcome(_ conf: ConfState, _ vote: (NodeID) -> Bool?) -> Outcome {
+    static func outcome(_ conf: ConfState, _ vote: (MemberID) -> Bool?) -> Outcome {
         let incoming = outcome(conf.voters, vote)
         let outgoing = outcome(conf.votersOutgoing, vote)
         if incoming == .lost || outgoing == .lost { return .lost }
         return incoming == .won && outgoing == .won ? .won : .pending
     }
 
-    private static func outcome(_ voters: [NodeID], _ vote: (NodeID) -> Bool?) -> Outcome {
+    private static func outcome(_ voters: [MemberID], _ vote: (MemberID) -> Bool?) -> Outcome {
         guard !voters.isEmpty else { return .won }
         let needed = voters.count / 2 + 1
         var yes = 0

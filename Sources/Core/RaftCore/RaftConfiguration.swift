@@ -1,7 +1,9 @@
+import MoonraftBase
+
 /// The timing, protocol options and limits of a `RaftCore`. Times are in ticks of the host.
 package struct RaftConfiguration: Sendable, Equatable {
     /// This member's id; never 0.
-    package var id: NodeID
+    package var id: MemberID
 
     /// A follower starts an election when it has heard from no leader for a random time in `electionTicks ..< 2 ×
     /// electionTicks`.
@@ -71,7 +73,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     package var learnerPromotionPercent: Int = 90
 
     /// Makes the default configuration of member `id`.
-    package init(id: NodeID) { self.id = id }
+    package init(id: MemberID) { self.id = id }
 
     /// The name of the first field with an invalid value; nil when all are valid.
     var firstInvalidField: String? {

@@ -1,5 +1,7 @@
 // Elections (thesis 3.4, 3.6.1, 9.6) and the changes of role.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Why an election is started.
     enum CampaignKind: Sendable {
@@ -64,7 +66,7 @@ extension RaftCore {
 
     /// Responds to a candidate. Every member responds in any role, because the candidate may know a later membership in
     /// which this member votes.
-    mutating func respondToVote(_ request: Message.VoteRequest, from candidate: NodeID, term asked: Term) {
+    mutating func respondToVote(_ request: Message.VoteRequest, from candidate: MemberID, term asked: Term) {
         noteLogEnd(request, of: candidate, term: asked)
         let isFree =
             vote == candidate || (vote == 0 && leader == nil)
@@ -85,7 +87,7 @@ extension RaftCore {
 
     /// Counts the response if it belongs to the current election.
     mutating func countVote(
-        _ response: Message.VoteResponse, from voter: NodeID, term asked: Term
+        _ response: Message.VoteResponse, from voter: MemberID, term asked: Term
     ) {
         learnCommitted(response.known)
         guard role == (response.isPreVote ? .preCandidate : .candidate) else { return }
@@ -133,7 +135,7 @@ extension RaftCore {
     }
 
     /// Becomes a follower in `newTerm` and resets everything that belongs to a term.
-    mutating func becomeFollower(term newTerm: Term, leader newLeader: NodeID?) {
+    mutating func becomeFollower(term newTerm: Term, leader newLeader: MemberID?) {
         reset(term: newTerm)
         role = .follower
         leader = newLeader
@@ -172,7 +174,7 @@ extension RaftCore {
         leaveJointIfDue()
     }
 
-    private mutating func record(vote isGranted: Bool, of voter: NodeID) {
+    private mutating func record(vote isGranted: Bool, of voter: MemberID) {
         if !votes.contains(where: { $0.id == voter }) { votes.append((voter, isGranted)) }
         let votes = votes
         let outcome = Quorum.outcome(confState) { voter in

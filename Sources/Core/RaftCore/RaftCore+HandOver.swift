@@ -1,11 +1,13 @@
 // Giving up leadership (thesis 3.10): to a chosen member, to the best one, or at once.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Transfers leadership to a voter (thesis 3.10).
     ///
     /// Proposals are rejected until the target is the leader or an election timeout has passed. A new target replaces
     /// an earlier one.
-    package mutating func transferLeadership(to target: NodeID) throws(TransferError) {
+    package mutating func transferLeadership(to target: MemberID) throws(TransferError) {
         guard role == .leader else { throw .notLeader(leader: leader) }
         guard target != id else { throw .alreadyLeader }
         guard let position = position(of: target) else { throw .unknownMember }
@@ -33,7 +35,7 @@ extension RaftCore {
     ///
     /// Excludes voters that are about to leave a joint configuration, because they would have to transfer
     /// leadership again, and members that are halted or receiving a snapshot, because they cannot lead.
-    package var bestTransferTarget: NodeID? {
+    package var bestTransferTarget: MemberID? {
         guard role == .leader else { return nil }
         var best: Progress?
         for peer in progress where peer.id != id && peer.isRecentlyActive && !peer.isHalted {
@@ -65,7 +67,7 @@ extension RaftCore {
 
     /// Whether this leader heard from `member` within the last election timeout. Always true for itself, always
     /// false on a follower.
-    package func isRecentlyActive(_ member: NodeID) -> Bool {
+    package func isRecentlyActive(_ member: MemberID) -> Bool {
         guard role == .leader else { return false }
         return progress.contains { $0.id == member && ($0.id == id || $0.isRecentlyActive) }
     }

@@ -1,5 +1,7 @@
 // The leader's proposals, heartbeats and commit rule.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Appends one entry for each payload, all or none, and returns their indexes.
     ///
@@ -100,7 +102,7 @@ extension RaftCore {
         commitIndex = index
     }
 
-    func position(of id: NodeID) -> Int? { progress.firstIndex { $0.id == id } }
+    func position(of id: MemberID) -> Int? { progress.firstIndex { $0.id == id } }
 
     /// Whether a quorum was heard from within the last election timeout. Members that the leader has only just
     /// begun to wait for count as heard.

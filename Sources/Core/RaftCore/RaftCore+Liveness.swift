@@ -5,9 +5,11 @@
 // keep arriving for a minute. Heartbeats overtake that queue, so data replaces them only for a limited time. After that
 // the follower ignores the leader's data until the next heartbeat, and its election timeout runs.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Records that a part of a message has arrived from `peer`.
-    package mutating func receiving(from peer: NodeID) {
+    package mutating func receiving(from peer: MemberID) {
         if role == .leader {
             if let position = position(of: peer) { progress[position].heard() }
         } else if leader == peer, !isLeaderStalled {

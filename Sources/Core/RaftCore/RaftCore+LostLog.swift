@@ -12,10 +12,12 @@
 //    has heard this from all other voters votes for a log that is as up to date as each of them. If an intact copy of a
 //    committed entry exists, that log has it.
 
+import MoonraftBase
+
 /// What a member knows about a loss in its log.
 struct LostLog: Sendable {
     struct LogEnd: Sendable {
-        var voter: NodeID
+        var voter: MemberID
         var index: LogIndex
         var term: Term
     }
@@ -43,7 +45,7 @@ extension RaftCore {
     package var isLogIncomplete: Bool { lostLog.lostTerm > 0 && log.lastTerm <= lostLog.lostTerm }
 
     /// The voters that have not reported the end of their logs. Empty unless `isLogIncomplete`.
-    package var awaitedVoters: [NodeID] {
+    package var awaitedVoters: [MemberID] {
         guard isLogIncomplete else { return [] }
         return confState.members.filter { member in
             member != id && confState.isVoter(member) && !lostLog.ends.contains { $0.voter == member }
@@ -59,7 +61,7 @@ extension RaftCore {
     }
 
     /// Records where a candidate's log ends.
-    mutating func noteLogEnd(_ request: Message.VoteRequest, of voter: NodeID, term asked: Term) {
+    mutating func noteLogEnd(_ request: Message.VoteRequest, of voter: MemberID, term asked: Term) {
         // In an earlier term, the sender can still accept entries that this member has lost.
         let current = request.isPreVote ? asked - 1 : asked
         guard isLogIncomplete, current > lostLog.lostTerm, confState.isVoter(voter) else { return }

@@ -1,5 +1,7 @@
 // Membership changes (thesis, chapter 4): log entries that take effect when they are applied, one at a time.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Appends a membership change and returns its index.
     package mutating func proposeConfigChange(
@@ -118,7 +120,7 @@ extension RaftCore {
     package var hasUnappliedChange: Bool { !unappliedConfigChanges.isEmpty }
 
     /// Whether this leader knows that a member has an entry, and has not halted.
-    package func hasReplicated(_ index: LogIndex, to member: NodeID) -> Bool {
+    package func hasReplicated(_ index: LogIndex, to member: MemberID) -> Bool {
         member == id || position(of: member).map { progress[$0].match >= index && !progress[$0].isHalted } ?? false
     }
 

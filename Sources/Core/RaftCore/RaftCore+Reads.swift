@@ -20,6 +20,8 @@
 // same reason, a response also covers all reads with lower numbers, so only the last request needs to be repeated. The
 // numbers start at a random value in each run, so a response for an earlier run matches no request.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Requests an index for a linearizable read. A read that is served after this index has been applied sees every
     /// write that was acknowledged before this call. The response comes in `Ready.readStates`. If the leader changes,
@@ -43,7 +45,7 @@ extension RaftCore {
     }
 
     /// Handles a follower's read request.
-    mutating func handleReadRequest(id request: UInt64, from peer: NodeID) throws(StepError) {
+    mutating func handleReadRequest(id request: UInt64, from peer: MemberID) throws(StepError) {
         guard role == .leader else { return }
         guard position(of: peer) != nil else { throw .unknownPeer(peer) }
         // Above the limit the request is dropped, and the follower repeats it.
@@ -125,7 +127,7 @@ extension RaftCore {
     }
 
     /// Whether this leader and one other member form a quorum.
-    private func isQuorum(with other: NodeID) -> Bool {
+    private func isQuorum(with other: MemberID) -> Bool {
         let id = id
         return Quorum.reached(confState) { $0 == id || $0 == other ? 1 : 0 } == 1
     }
@@ -134,7 +136,7 @@ extension RaftCore {
         role == .leader && confState.voters == [id] && !confState.isJoint
     }
 
-    private mutating func enqueueRead(origin: NodeID?, context: UInt64) {
+    private mutating func enqueueRead(origin: MemberID?, context: UInt64) {
         var read = ReadRequests.Pending(origin: origin, context: context, index: 0, round: 0)
         guard hasCommittedInTerm else {
             reads.deferred.append(read)

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 extension RaftCore {
     /// Whether `takeReady()` may return anything. Cheap.
     ///
@@ -42,7 +44,7 @@ extension RaftCore {
     /// All votes and all responses that promise something are sent this way. Vote requests are too: if they were sent
     /// earlier, a crash could remove entries or the term on which other members had already evaluated the candidate,
     /// and a late vote would then count for a shorter log.
-    mutating func sendWhenDurable(_ body: Message.Body, to: NodeID, term: Term) {
+    mutating func sendWhenDurable(_ body: Message.Body, to: MemberID, term: Term) {
         let message = Message(from: id, to: to, term: term, body: body)
         if let released = durability.hold(
             message, hasUnwrittenState: hasUnwrittenState, limit: configuration.maxHeldMessages)
@@ -56,7 +58,7 @@ extension RaftCore {
     }
 
     /// Sends `body` with the next `Ready`.
-    mutating func sendNow(_ body: Message.Body, to: NodeID, term: Term) {
+    mutating func sendNow(_ body: Message.Body, to: MemberID, term: Term) {
         outbox.messages.append(Message(from: id, to: to, term: term, body: body))
     }
 

@@ -5,6 +5,8 @@
 // It may have the only log with the newest entries, so it must be able to win an election. For that it follows the committed
 // membership changes, ahead of its state. The snapshot takes it back to the membership of the new state.
 
+import MoonraftBase
+
 extension RaftCore {
     /// A halted member waits this many election timeouts longer than the others before it campaigns. It must campaign in
     /// the end, because it may be the only one with the newest entries. As leader it sends them, and then hands over.
@@ -34,7 +36,7 @@ extension RaftCore {
     }
 
     /// Records on the leader whether a member is halted. Leadership is not handed over to such a member.
-    package mutating func report(_ peer: NodeID, isHalted: Bool) {
+    package mutating func report(_ peer: MemberID, isHalted: Bool) {
         guard role == .leader, let position = position(of: peer) else { return }
         progress[position].isHalted = isHalted
     }

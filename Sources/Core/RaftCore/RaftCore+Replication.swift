@@ -1,5 +1,7 @@
 // Replication (thesis 3.5): what the leader sends and how it handles the responses.
 
+import MoonraftBase
+
 /// The entries from `from` on that were last put into a message.
 private struct SharedEntries {
     var from: LogIndex = 0
@@ -10,13 +12,13 @@ private struct SharedEntries {
 
 extension RaftCore {
     /// Handles a report of the host that `peer` is unreachable. Appends in flight are probably lost.
-    package mutating func reportUnreachable(_ peer: NodeID) {
+    package mutating func reportUnreachable(_ peer: MemberID) {
         guard role == .leader, peer != id, let position = position(of: peer) else { return }
         progress[position].becameUnreachable()
     }
 
     /// Handles the end of a snapshot transfer to `peer`. Until the host calls this, nothing more is sent to it.
-    package mutating func snapshotReported(to peer: NodeID, succeeded: Bool) {
+    package mutating func snapshotReported(to peer: MemberID, succeeded: Bool) {
         guard role == .leader, peer != id, let position = position(of: peer) else { return }
         progress[position].snapshotReported(succeeded: succeeded)
     }
@@ -103,7 +105,7 @@ extension RaftCore {
 
     /// Handles a member's response to an append or a snapshot.
     mutating func handleAppendResponse(
-        _ response: Message.AppendResponse, from peer: NodeID
+        _ response: Message.AppendResponse, from peer: MemberID
     ) throws(StepError) {
         guard role == .leader else { return }
         guard let position = position(of: peer) else { throw .unknownPeer(peer) }
@@ -130,7 +132,7 @@ extension RaftCore {
     }
 
     /// Handles a member's response to a heartbeat.
-    mutating func handleHeartbeatResponse(round: UInt64, from peer: NodeID) throws(StepError) {
+    mutating func handleHeartbeatResponse(round: UInt64, from peer: MemberID) throws(StepError) {
         guard role == .leader else { return }
         guard let position = position(of: peer) else { throw .unknownPeer(peer) }
         guard round <= reads.round else { throw .malformed }
@@ -213,7 +215,7 @@ extension RaftCore {
     }
 
     /// Responds to an append or a snapshot from `leader` once the state that the response reports is durable.
-    mutating func respond(_ response: Message.AppendResponse, to leader: NodeID) {
+    mutating func respond(_ response: Message.AppendResponse, to leader: MemberID) {
         sendWhenDurable(.appendResponse(response), to: leader, term: term)
     }
 }

@@ -1,5 +1,7 @@
 // Installing a snapshot (thesis, chapter 5). The log restarts after it, and the snapshot brings its membership.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Records that the state machine now holds `snapshot`, which was handed out in a `PersistBatch`.
     package mutating func installed(snapshot: SnapshotMetadata) {
@@ -21,7 +23,7 @@ extension RaftCore {
     /// The voters that need a snapshot, if the other voters that respond are no quorum.
     ///
     /// - Parameter isWorking: false for a member that the host knows to be of no help.
-    package func awaitedSnapshots(isWorking: (NodeID) -> Bool) -> [NodeID] {
+    package func awaitedSnapshots(isWorking: (MemberID) -> Bool) -> [MemberID] {
         guard role == .leader else { return [] }
         let others = Quorum.outcome(confState) { voter in
             voter == id
@@ -32,7 +34,7 @@ extension RaftCore {
 
     /// Members with a snapshot transfer in progress during which half of the log retention limit has been used up. If
     /// the other half is used up as well, the snapshot is outdated on arrival and another one must be sent.
-    package var pressedSnapshots: [NodeID] {
+    package var pressedSnapshots: [MemberID] {
         guard role == .leader else { return [] }
         return progress.compactMap { peer in
             guard case .snapshot(let pending) = peer.state, pending < lastIndex else { return nil }

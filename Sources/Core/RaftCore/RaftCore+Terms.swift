@@ -1,5 +1,7 @@
 // Validates every message before it is dispatched by kind: its form, and its term against this member's term.
 
+import MoonraftBase
+
 extension RaftCore {
     /// Rejects messages that no correct member sends. Afterwards, arithmetic on their numbers is safe.
     func checkForm(of message: Message) throws(StepError) {
@@ -88,7 +90,7 @@ extension RaftCore {
     }
 
     /// Accepts `sender` as the leader of the current term.
-    mutating func follow(_ sender: NodeID) throws(StepError) {
+    mutating func follow(_ sender: MemberID) throws(StepError) {
         if let leader, leader != sender {
             throw .secondLeader(term: term, known: leader, claims: sender)
         }

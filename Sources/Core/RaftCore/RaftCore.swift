@@ -45,17 +45,18 @@
 //     machine recognises duplicates.
 
 import DequeModule
+import MoonraftBase
 
 /// One member's part in the consensus on a log. The host's responsibilities are listed at the top of this file.
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
     /// The id in `configuration`. It is stored, because callers of a getter would copy the whole core.
-    package let id: NodeID
+    package let id: MemberID
 
     // Batches make these durable.
     package internal(set) var term: Term
     /// The candidate voted for in `term`; 0 when none.
-    package internal(set) var vote: NodeID
+    package internal(set) var vote: MemberID
     package internal(set) var log: RaftLog
 
     // These are known but not necessarily durable. Invariant: appliedIndex <= deliveredIndex <= commitIndex <=
@@ -65,7 +66,7 @@ package struct RaftCore: Sendable {
     /// The last entry that was handed out for applying.
     var deliveredIndex: LogIndex
     package internal(set) var role: Role = .follower
-    package internal(set) var leader: NodeID?
+    package internal(set) var leader: MemberID?
     /// The membership at the applied index. A halted member may know a later one (RaftCore+Repair.swift).
     package internal(set) var confState: ConfState
     /// Membership changes in the log after the applied index, ascending. Usually empty.
@@ -84,7 +85,7 @@ package struct RaftCore: Sendable {
     var random: SeededGenerator
 
     // Candidates.
-    var votes: [(id: NodeID, isGranted: Bool)] = []
+    var votes: [(id: MemberID, isGranted: Bool)] = []
     /// An election to start once the committed membership changes have been applied.
     var postponedCampaign: CampaignKind?
     var lostLog = LostLog()
@@ -92,7 +93,7 @@ package struct RaftCore: Sendable {
     // Leaders.
     /// One element per member, sorted by id.
     package internal(set) var progress: [Progress] = []
-    package internal(set) var transferTarget: NodeID?
+    package internal(set) var transferTarget: MemberID?
     package internal(set) var uncommittedBytes = 0
     /// Whether new entries wait until the earlier ones are committed. They then share one message to each member and
     /// one sync there, but take up to one commit longer. The host may change it at any time.

@@ -1,11 +1,12 @@
 import DequeModule
+import MoonraftBase
 
 /// The read requests of one member, as leader or as follower. RaftCore+Reads.swift explains the rounds.
 struct ReadRequests: Sendable {
     /// A read that waits on the leader.
     struct Pending: Sendable {
         /// The follower that asked; nil for the leader's own read.
-        var origin: NodeID?
+        var origin: MemberID?
         /// The host's context or the follower's number.
         var context: UInt64
         var index: LogIndex

@@ -1,8 +1,10 @@
+import MoonraftBase
+
 /// The role, term and leader, as far as this member knows. Need not be durable.
 package struct SoftState: Sendable, Equatable {
     package var role: Role
     package var term: Term
-    package var leader: NodeID?
+    package var leader: MemberID?
 }
 
 /// A member's role in its term.

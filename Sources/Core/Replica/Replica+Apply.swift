@@ -1,12 +1,13 @@
 // Applies log entries to the state, in batches under the store's write lock, and completes the requests that wait for
 // them.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    func apply(_ entries: [Entry], now: UInt64) {
+    func apply(_ entries: [Entry], now: Instant) {
         let time = leaseClock.read(now)
         let revokedBefore = statistics.leasesRevoked
         let termBefore = machine.appliedTerm
@@ -48,7 +49,7 @@ extension Replica {
 
     /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
     ///   another effect on the other members.
-    private func apply(_ entry: Entry, _ time: LeaseTime, _ now: UInt64) -> Bool {
+    private func apply(_ entry: Entry, _ time: LeaseTime, _ now: Instant) -> Bool {
         precondition(
             !isRepairing && installing == nil, "entry \(entry.index) is applied to a state that awaits a snapshot")
         precondition(
@@ -92,13 +93,13 @@ extension Replica {
         return own
     }
 
-    private func respond(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: UInt64) {
+    private func respond(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: Instant) {
         if case .none = result.effect {
         } else {
             report(result.effect, of: entry, by: queued?.proposal.waiter, now)
         }
         guard let queued, let waiter = queued.proposal.waiter else { return }
-        if now &- queued.since >= configuration.lateNanoseconds { reportSlow(queued, until: now) }
+        if now - queued.since >= configuration.slowProposalTime { reportSlow(queued, until: now) }
         let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {
             backend.compactionWaiters.append(PendingResponse(waiter: waiter, response: outcome))

@@ -1,6 +1,7 @@
 // Decides what is committed to the backend and when, what the log may delete afterwards, and when a compaction
 // continues.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -30,11 +31,11 @@ extension Replica {
     /// wrong too, because the last entry may have had no effect here.
     var awaitsSnapshot: Bool { installing != nil || isRepairing }
 
-    var backendWake: UInt64 {
-        var wake = UInt64.max
+    var backendWake: Instant {
+        var wake = Instant.distantFuture
         // Backend work is paused. Reporting it as due would keep the host awake.
         if awaitsSnapshot { return wake }
-        if hasBatchOfDeletions { return backend.isCommitting ? wake : 0 }
+        if hasBatchOfDeletions { return backend.isCommitting ? wake : .distantPast }
         if backend.isCompacting { wake = backend.nextCompactionStep }
         if !backend.isCommitting, backend.unfrozenEntries > 0 || !backend.commitWaiters.isEmpty {
             wake = min(wake, backend.nextCommit)
@@ -50,26 +51,26 @@ extension Replica {
             return respond(waiter, .rejected(.tooManyRequests))
         }
         backend.commitWaiters.append(PendingResponse(waiter: waiter, response: .committedToBackend))
-        backend.nextCommit = 0
+        backend.nextCommit = .distantPast
     }
 
     /// Continues a compaction and starts a commit when they are due.
-    func advanceBackend(_ now: UInt64) {
+    func advanceBackend(_ now: Instant) {
         if awaitsSnapshot { return }
         if backend.isCompacting, now >= backend.nextCompactionStep, !hasBatchOfDeletions {
             statistics.compactionSteps += 1
             if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
                 backend.isCompacting = false
-                if !backend.compactionWaiters.isEmpty { backend.nextCommit = 0 }
+                if !backend.compactionWaiters.isEmpty { backend.nextCommit = .distantPast }
             } else if !machine.store.compactionScans {
-                backend.nextCompactionStep = now &+ configuration.compactionPauseMilliseconds &* 1_000_000
+                backend.nextCompactionStep = now + configuration.compactionPause
             }
         }
         guard !backend.isCommitting, effects.commit == nil,
             now >= backend.nextCommit || hasBatchOfDeletions
                 || backend.unfrozenEntries >= configuration.backendBatchRecords
         else { return }
-        backend.nextCommit = now &+ configuration.backendIntervalMilliseconds &* 1_000_000
+        backend.nextCommit = now + configuration.backendInterval
         commitBackend(now)
     }
 
@@ -77,7 +78,7 @@ extension Replica {
     ///
     /// - Returns: false when there was nothing to commit.
     @discardableResult
-    func commitBackend(_ now: UInt64) -> Bool {
+    func commitBackend(_ now: Instant) -> Bool {
         guard let pending = machine.freeze() else {
             // No deletions are left either.
             if !backend.isCompacting {
@@ -102,7 +103,7 @@ extension Replica {
         return true
     }
 
-    func backendCommitted(_ pending: PendingCommit, now: UInt64) {
+    func backendCommitted(_ pending: PendingCommit, now: Instant) {
         if let records = pending.records { machine.store.release(records) }
         backend.committed()
         if backend.compaction?.isCommitting == true { reportCompacted(now) }

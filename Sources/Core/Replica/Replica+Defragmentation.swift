@@ -4,6 +4,8 @@
 // rebuild and the installation of a snapshot exclude each other, because both replace the backend's file. The
 // snapshot has priority, because this member needs it.
 
+import MoonraftBase
+
 extension Replica {
     func defragment(_ waiter: any ResponseWaiter) {
         guard defragmentation.waiting.count < configuration.maxCommitWaiters else {
@@ -17,7 +19,7 @@ extension Replica {
             && !backend.isCompacting && !backend.isCommitting
     }
 
-    func defragmentWhenReady(_ now: UInt64) {
+    func defragmentWhenReady(_ now: Instant) {
         guard mayDefragment else { return }
         // Commit first, so that the deletions of the last compaction are included.
         if effects.commit == nil { commitBackend(now) }

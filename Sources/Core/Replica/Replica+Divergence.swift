@@ -2,6 +2,7 @@
 // majority of independent copies repairs itself (Replica+Repair.swift). Otherwise nobody knows which copy is right: the
 // leader raises the CORRUPT alarm, and nothing is repaired while that stands.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -44,7 +45,7 @@ extension Replica {
     // MARK: The leader
 
     /// Runs at each tick.
-    func compareHashes(_ now: UInt64) {
+    func compareHashes(_ now: Instant) {
         for report in exchange(&ownHashReports, with: []) { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
         let peers = raft.progress.filter {
@@ -59,7 +60,7 @@ extension Replica {
         hashRequested(request)
     }
 
-    func compare(_ report: HashReport, of member: NodeID, now: UInt64) {
+    func compare(_ report: HashReport, of member: MemberID, now: Instant) {
         // No alarm can be proposed during a leadership transfer. The next leader compares again.
         guard raft.role == .leader, raft.transferTarget == nil, !isDamaged, raft.confState.contains(member) else {
             return
@@ -70,7 +71,7 @@ extension Replica {
         case .outvoted(let members):
             for member in members where !machine.hasCorruptAlarm {
                 effects.warnings.append(
-                    "member \(String(member, radix: 16)) has other data than the cluster after the same log entry")
+                    "member \(member) has other data than the cluster after the same log entry")
                 if member == raft.id { found(.diverged, now: now) } else { send(.diverged, to: member) }
             }
         case .unclear:

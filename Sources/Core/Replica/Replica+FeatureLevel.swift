@@ -1,5 +1,6 @@
 // The leader raises the cluster's feature level (StateMachine/FeatureLevel.swift) once all members can follow.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -20,7 +21,7 @@ extension Replica {
     }
 
     /// Runs at each tick of a leader.
-    func raiseFeatureLevel(_ now: UInt64) {
+    func raiseFeatureLevel(_ now: Instant) {
         // A member that is being added has not said yet what it supports.
         guard !mayUse(.newest), !raft.hasUnappliedChange else { return }
         let level = commonFeatureLevel

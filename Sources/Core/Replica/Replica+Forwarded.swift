@@ -1,11 +1,12 @@
 // The leader handles the requests that followers forward. Replica+Proposals.swift has the follower's side.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// Handles a follower's request. The leader accepts each request number of a run at most once.
-    func handle(_ request: PeerRequest, now: UInt64) {
+    func handle(_ request: PeerRequest, now: Instant) {
         // Do not respond to requests of forgotten terms. The sender would propose a rejected request again, and if this
         // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of a
         // later term.
@@ -34,12 +35,12 @@ extension Replica {
         }
     }
 
-    private func proposeForwarded(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64, now: UInt64) {
+    private func proposeForwarded(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64, now: Instant) {
         for (position, entry) in entries.enumerated() {
             let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
             guard EntryTag(command: entry) == tag else {
                 effects.warnings.append(
-                    "member \(String(request.from, radix: 16)) forwarded a command with a wrong tag")
+                    "member \(request.from) forwarded a command with a wrong tag")
                 return respond(to: request, count: count, .rejected(.requestTooLarge))
             }
         }

@@ -1,11 +1,12 @@
 // What a leader reports about its followers: how far each one is behind, in entries and in time, and whether
 // heartbeats were sent late.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 extension Replica {
     /// Runs at each tick.
-    func noteLag(_ now: UInt64) {
+    func noteLag(_ now: Instant) {
         guard raft.role == .leader, raft.progress.count > 1 else {
             logAges = LogAges()
             return report([])
@@ -31,8 +32,8 @@ extension Replica {
     /// Counts the heartbeats of this tick as late if it comes more than two intervals after the last one, as etcd
     /// does (server/etcdserver/raft.go, contention.TimeoutDetector). The followers may already be about to elect
     /// another leader.
-    func countLateHeartbeats(_ pause: UInt64) {
-        guard raft.role == .leader, pause > 2 &* configuration.tickNanoseconds else { return }
+    func countLateHeartbeats(_ pause: Duration) {
+        guard raft.role == .leader, pause > configuration.tickInterval * 2 else { return }
         statistics.lateHeartbeats &+= UInt64(raft.progress.count - 1)
     }
 }

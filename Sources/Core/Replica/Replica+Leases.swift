@@ -3,11 +3,12 @@
 // The number of revocations in progress is limited. When some have been applied, the next ones are proposed at once.
 // The number of leases that can expire per second therefore depends on the log's speed, not on the heartbeat interval.
 
+import MoonraftBase
 import MoonraftStateMachine
 
 extension Replica {
     /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.
-    private static let leasePauseNanoseconds: UInt64 = 50_000_000
+    private static let leasePause: Duration = .milliseconds(50)
 
     /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer, and only a
     /// member that serves clients gets their renewals.
@@ -16,26 +17,26 @@ extension Replica {
     }
 
     /// Starts to count the time of all leases on this leader.
-    func takeOverLeases(_ now: UInt64) {
+    func takeOverLeases(_ now: Instant) {
         // If there are other voters, another leader may have renewed leases until a moment ago.
-        let extend = raft.confState.voters.count > 1 ? configuration.electionNanoseconds / 1_000_000 : 0
-        machine.promote(now: leaseClock.read(now), extendMilliseconds: Int64(clamping: extend))
+        let extend = raft.confState.voters.count > 1 ? configuration.electionTimeout : .zero
+        machine.promote(now: leaseClock.read(now), extendMilliseconds: extend.wholeMilliseconds)
     }
 
     /// Does the lease work that is due and schedules the next turn.
-    func checkLeases(now: UInt64) {
+    func checkLeases(now: Instant) {
         let time = leaseClock.read(now)
-        leaseWake = .max
+        leaseWake = .distantFuture
         guard tendsLeases else { return }
         revokeExpiredLeases(now: now)
         machine.checkpointLeases(now: time) { proposeOwn([$0], now: now) }
         if let next = machine.nextLeaseDeadline {
-            leaseWake = max(leaseClock.hostTime(of: next), now &+ Self.leasePauseNanoseconds)
+            leaseWake = max(leaseClock.hostTime(of: next), now + Self.leasePause)
         }
     }
 
     /// Proposes revocations, up to the limit of those in progress.
-    func revokeExpiredLeases(now: UInt64) {
+    func revokeExpiredLeases(now: Instant) {
         guard tendsLeases else { return }
         let expired = machine.expiredLeases(now: leaseClock.read(now), max: configuration.maxExpiredLeases)
         if expired.isEmpty { return }

@@ -1,15 +1,16 @@
 // Turns applied entries into log events for the operator.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    func name(_ id: NodeID) -> MemberName {
+    func name(_ id: MemberID) -> MemberName {
         MemberName(id: id, name: machine.member(id)?.name ?? "")
     }
 
     /// Reports what an entry changed, if such changes are rare enough for the log.
-    func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: UInt64) {
+    func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: Instant) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
             .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
@@ -76,17 +77,17 @@ extension Replica {
     }
 
     /// Reports a compaction whose records are all deleted.
-    func reportCompacted(_ now: UInt64) {
+    func reportCompacted(_ now: Instant) {
         guard let done = backend.compaction else { return }
         backend.compaction = nil
         effects.logEvents.append(
             .compacted(
                 revision: done.revision, records: done.records, requests: done.requests,
-                took: now &- min(now, done.since), by: done.by))
+                took: now - done.since, by: done.by))
     }
 
     /// Reports a slow proposal to its waiter.
-    func reportSlow(_ queued: QueuedProposal, until: UInt64) {
+    func reportSlow(_ queued: QueuedProposal, until: Instant) {
         queued.proposal.waiter?.isLate(
             SlowProposal(
                 entry: queued.proposal.entry, since: queued.since, until: max(until, queued.since),

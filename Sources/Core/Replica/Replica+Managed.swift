@@ -1,14 +1,15 @@
 // Managed membership: the leader observes the members, and takes one step of the plan at a tick
 // (Managed/MembershipPlan.swift). The plan has no memory, so a new leader continues where the last one stopped.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// A process repeats its request at least every few seconds. In election timeouts.
-    private static let requestLifetime: UInt64 = 5
+    private static let requestLifetime = 5
     /// How long a silent learner keeps others from joining, in election timeouts.
-    private static let learnerPatience: UInt64 = 20
+    private static let learnerPatience = 20
 
     func want(_ wanted: WantedMembers?) {
         management.wanted = wanted
@@ -17,7 +18,7 @@ extension Replica {
     }
 
     /// The process asks every member, so a follower need not forward the request.
-    func handle(_ request: JoinRequest, now: UInt64) {
+    func handle(_ request: JoinRequest, now: Instant) {
         guard raft.role == .leader, request.id != 0, !machine.isRemoved(request.id),
             let position = management.wanted?.entries.firstIndex(where: { $0.peerURLs == request.peerURLs })
         else { return }
@@ -25,27 +26,27 @@ extension Replica {
     }
 
     /// Runs at each tick. Moves the mark that a member must have reached to count as caught up.
-    func markProgress(_ now: UInt64) {
-        if now &- management.mark.at >= configuration.electionNanoseconds { management.mark = (raft.commitIndex, now) }
+    func markProgress(_ now: Instant) {
+        if now - management.mark.at >= configuration.electionTimeout { management.mark = (raft.commitIndex, now) }
     }
 
     /// Runs at each tick of a leader.
-    func manageMembers(_ now: UInt64) {
+    func manageMembers(_ now: Instant) {
         guard let wanted = management.wanted else { return }
-        let election = configuration.electionNanoseconds
+        let election = configuration.electionTimeout
         management.requests = management.requests.filter {
-            now &- $0.value.at < Self.requestLifetime &* election && !machine.isRemoved($0.value.request.id)
+            now - $0.value.at < election * Self.requestLifetime && !machine.isRemoved($0.value.request.id)
         }
         var plan = MembershipPlan(wanted: wanted, leader: raft.id, members: machine.members.map(observe))
         plan.requests = management.requests.mapValues(\.request)
         if let learner = plan.members.first(where: \.member.isLearner) {
             if learner.isReachable || management.learner?.id != learner.id { management.learner = (learner.id, now) }
-            plan.isLearnerStalled = now &- (management.learner?.at ?? now) > Self.learnerPatience &* election
+            plan.isLearnerStalled = now - (management.learner?.at ?? now) > election * Self.learnerPatience
         }
         plan.doMembersDiffer = machine.hasCorruptAlarm
         if !plan.wantsToShrink { hashComparison.forgetVerification() }
         // A new leader has not heard from every member that is up.
-        guard isSoleVoter || now &- management.roleChangedAt >= election,
+        guard isSoleVoter || now - management.roleChangedAt >= election,
             changes.isEmpty, raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep,
             mayProposeChange
         else { return }
@@ -92,7 +93,7 @@ extension Replica {
 
     // MARK: A stop that waits
 
-    func announceStop(_ now: UInt64) {
+    func announceStop(_ now: Instant) {
         guard management.stopAnnouncedAt == nil else { return }
         management.stopAnnouncedAt = now
         announce { $0.isStopping = true }
@@ -105,7 +106,7 @@ extension Replica {
         guard let announced = management.stopAnnouncedAt else { return false }
         let voters = raft.confState.voters
         guard voters.contains(raft.id), voters.count > 1 else { return true }
-        guard lastTick >= announced &+ 2 &* configuration.tickNanoseconds else { return false }
+        guard lastTick >= announced + configuration.tickInterval * 2 else { return false }
         let connected = voters.filter { $0 != raft.id && !unreachable.contains($0) }
         let staying = connected.count { participation.info(of: $0)?.isStopping != true }
         return staying > voters.count / 2 || staying == 0 || connected.count < voters.count / 2

@@ -2,12 +2,13 @@
 // and take effect when they are applied (thesis, chapter 4). A change that cannot be proposed yet waits in a queue;
 // every change gets a response.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
-    func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: UInt64) {
+    func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: Instant) {
         let list = ChangeList(changes)
         // A new member could not get a snapshot of damaged data.
         guard let encoded = list.encoded, !health.isUnrepairable, serving.level != .nothing else {
@@ -122,15 +123,15 @@ extension Replica {
     }
 
     /// Whether this member has heard from `id` within an election timeout.
-    func isReachable(_ id: NodeID) -> Bool {
+    func isReachable(_ id: MemberID) -> Bool {
         if id == raft.id { return true }
         guard let heard = lastHeard.first(where: { $0.id == id }) else { return false }
-        return lastTick &- min(lastTick, heard.at) < configuration.electionNanoseconds
+        return lastTick - heard.at < configuration.electionTimeout
     }
 
     // MARK: Leadership transfer
 
-    func transferLeadership(to target: NodeID, _ waiter: any ResponseWaiter, now: UInt64) {
+    func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter, now: Instant) {
         if target == raft.id, raft.role == .leader { return respond(waiter, .leadershipTransferred) }
         do throws(TransferError) {
             try raft.transferLeadership(to: target)
@@ -146,9 +147,9 @@ extension Replica {
     }
 
     /// Fails a transfer if Raft has aborted it, or there has been no leader for too long.
-    func checkTransfer(_ now: UInt64) {
+    func checkTransfer(_ now: Instant) {
         guard let transfer, raft.transferTarget == nil, raft.leader != transfer.target,
-            raft.leader != nil || now &- transfer.since > configuration.requestTimeoutMilliseconds &* 1_000_000
+            raft.leader != nil || now - transfer.since > configuration.requestTimeout
         else { return }
         respond(transfer.waiter, .rejected(.transferTimedOut))
         self.transfer = nil
@@ -156,9 +157,9 @@ extension Replica {
 
     /// Transfers leadership to the best follower. The node may stop when a new leader is known or an election timeout
     /// has passed.
-    func beginStop(_ now: UInt64) {
+    func beginStop(_ now: Instant) {
         guard stopDeadline == nil else { return }
-        stopDeadline = now &+ configuration.electionNanoseconds
+        stopDeadline = now + configuration.electionTimeout
         guard raft.role == .leader, let target = raft.bestTransferTarget,
             (try? raft.transferLeadership(to: target)) != nil
         else {

@@ -1,11 +1,12 @@
 // Connects the replica with `Participation`, and says whether this member serves.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// A member that has been without a leader for this many election timeouts is not in an ordinary election.
-    private static let lostQuorumTimeouts: UInt64 = 3
+    private static let lostQuorumTimeouts = 3
 
     /// What this member sends to its peers in its Hello.
     package var peerInfo: PeerInfo { participation.peerInfo }
@@ -36,7 +37,7 @@ extension Replica {
         let isBacklogFull = backend.pendingBytes > configuration.maxPendingBytes
         guard let since = (isBacklogFull ? backend.committingSince : nil) ?? persistStarted.first?.at, !isSoleVoter
         else { return false }
-        return lastTick > since &+ configuration.requestTimeoutMilliseconds &* 1_000_000
+        return lastTick > since + configuration.requestTimeout
     }
 
     var view: MemberView {
@@ -64,24 +65,24 @@ extension Replica {
         participation.beginWait(for: members, own: raft.id, hasMetCluster: true, configuration, now: lastTick)
     }
 
-    func receivedHello(_ hello: PeerHello, now: UInt64) {
+    func receivedHello(_ hello: PeerHello, now: Instant) {
         carryOut(participation.receive(hello, view, now: now), now: now)
         reviewStanding(now)
     }
 
     /// Runs at each tick while this member waits for the other initial members.
-    func continueBootstrapWait(_ now: UInt64) { carryOut(participation.continueWait(view, now: now), now: now) }
+    func continueBootstrapWait(_ now: Instant) { carryOut(participation.continueWait(view, now: now), now: now) }
 
-    private func carryOut(_ decision: Participation.Decision, now: UInt64) {
+    private func carryOut(_ decision: Participation.Decision, now: Instant) {
         effects.handshakes += decision.effects
         effects.warnings += decision.warnings
         if decision.leadsFirstElection, raft.configuration.preVote {
-            firstElectionAt = now &+ 2 &* configuration.tickNanoseconds
+            firstElectionAt = now + configuration.tickInterval * 2
         }
     }
 
     /// Starts the first election of a new cluster when it is due.
-    func holdFirstElection(_ now: UInt64) {
+    func holdFirstElection(_ now: Instant) {
         guard let due = firstElectionAt, now >= due else { return }
         firstElectionAt = nil
         if raft.leader == nil, holdsNothing { raft.campaign() }
@@ -98,7 +99,7 @@ extension Replica {
     }
 
     /// Handles a message that Raft has rejected.
-    func stepFailed(_ error: StepError, from peer: NodeID) {
+    func stepFailed(_ error: StepError, from peer: MemberID) {
         switch error {
         case .secondLeader(let term, let known, let claims):
             effects.fatal = view.secondLeader(known, claims, term: term)
@@ -116,13 +117,13 @@ extension Replica {
         // Messages that a removed member had already sent are normal.
         case .unknownPeer(let id) where machine.isRemoved(id): break
         case .unknownPeer, .misaddressed, .malformed, .notInSnapshot:
-            effects.warnings.append("message of member \(String(peer, radix: 16)): \(error)")
+            effects.warnings.append("message of member \(peer): \(error)")
         }
     }
 
     // MARK: Other histories
 
-    func isConnected(_ id: NodeID) -> Bool {
+    func isConnected(_ id: MemberID) -> Bool {
         id == raft.id || (!unreachable.contains(id) && !participation.ignores(id) && raft.confState.contains(id))
     }
 
@@ -130,7 +131,7 @@ extension Replica {
 
     private var hasLostQuorum: Bool {
         guard raft.leader == nil, !raft.confState.voters.isEmpty, !participation.isWaiting else { return false }
-        return lastTick > leadership.leaderlessSince &+ Self.lostQuorumTimeouts &* configuration.electionNanoseconds
+        return lastTick > leadership.leaderlessSince + configuration.electionTimeout * Self.lostQuorumTimeouts
             && connectedVoters <= raft.confState.voters.count / 2
     }
 
@@ -145,7 +146,7 @@ extension Replica {
     }
 
     /// Decides whether this side may serve. Runs at each tick, and whenever something that it depends on has changed.
-    func reviewStanding(_ now: UInt64) {
+    func reviewStanding(_ now: Instant) {
         let couldServe = participation.mayServe
         // `isConnected` reads `participation`, which must not overlap with its change.
         let connected = raft.confState.members.filter(isConnected)
@@ -183,14 +184,14 @@ extension Replica {
     }
 
     /// Runs at each tick of a leader.
-    func recordHistory(_ now: UInt64) {
+    func recordHistory(_ now: Instant) {
         guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, mayUse(.version06),
             let history = historySummary
         else { return }
-        let lastCheck = nextHistoryProposal &- min(nextHistoryProposal, configuration.electionNanoseconds)
-        nextHistoryProposal = now &+ configuration.electionNanoseconds
+        let lastCheck = nextHistoryProposal - configuration.electionTimeout
+        nextHistoryProposal = now + configuration.electionTimeout
         if machine.history.isPending {
-            let time = configuration.wallClockOffsetMicroseconds &+ now / 1_000
+            let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
         for member in participation.membersWithOtherWrites(than: history, since: lastCheck) {
@@ -198,7 +199,7 @@ extension Replica {
         }
     }
 
-    func raiseAlarm(_ type: AlarmType, for member: NodeID, now: UInt64) {
+    func raiseAlarm(_ type: AlarmType, for member: MemberID, now: Instant) {
         if machine.alarms.contains(Alarm(member: member, type: type)) { return }
         proposeOwn(Command.alarm(.activate, member: member, type: type, origin: .core), now: now)
     }

@@ -11,12 +11,13 @@
 //
 // Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// Proposes or forwards the commands of this turn.
-    func propose(now: UInt64) {
+    func propose(now: Instant) {
         let batch = admitted(proposals)
         proposals.removeAll(keepingCapacity: true)
         guard pendingRequests < configuration.maxPendingProposals,
@@ -56,7 +57,7 @@ extension Replica {
 
     /// Appends a command of the core. Without leadership the command is dropped, because only the leader issues such
     /// commands.
-    func proposeOwn(_ entry: [UInt8], waiter: (any ResponseWaiter)? = nil, now: UInt64) {
+    func proposeOwn(_ entry: [UInt8], waiter: (any ResponseWaiter)? = nil, now: Instant) {
         let proposal = Proposal(entry: entry, waiter: waiter)
         guard raft.role == .leader else {
             if let waiter { respond(waiter, .rejected(.leaderChanged)) }
@@ -69,7 +70,7 @@ extension Replica {
     ///
     /// - Returns: whether all of them are in the log now.
     @discardableResult
-    func proposeOwn(_ entries: [[UInt8]], now: UInt64) -> Bool {
+    func proposeOwn(_ entries: [[UInt8]], now: Instant) -> Bool {
         guard raft.role == .leader else { return false }
         let batch = admitted(entries.map { QueuedProposal(proposal: Proposal(entry: $0, waiter: nil), since: now) })
         return proposeHere(batch) && batch.count == entries.count
@@ -127,7 +128,7 @@ extension Replica {
 
     // MARK: Follower
 
-    private func forward(_ batch: [QueuedProposal], to leader: NodeID) {
+    private func forward(_ batch: [QueuedProposal], to leader: MemberID) {
         var entries: [[UInt8]] = []
         var bytes = 0
         var first = requestNumber
@@ -160,7 +161,7 @@ extension Replica {
     }
 
     /// Sends a question or a membership change to the leader, or parks it until there is a reachable one.
-    func forward(_ body: PeerRequest.Body, as kind: PendingRequests.Tagged.Kind, since: UInt64) {
+    func forward(_ body: PeerRequest.Body, as kind: PendingRequests.Tagged.Kind, since: Instant) {
         guard pendingRequests < configuration.maxPendingProposals else { return reject(kind, .tooManyRequests) }
         guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
             return waiting.park(kind, since: since)
@@ -173,7 +174,7 @@ extension Replica {
     }
 
     /// Handles the response of the leader to forwarded requests.
-    func handle(_ response: PeerResponse, now: UInt64) {
+    func handle(_ response: PeerResponse, now: Instant) {
         guard response.run == run, response.number < requestNumber,
             response.count <= requestNumber - response.number
         else { return }
@@ -206,7 +207,7 @@ extension Replica {
     }
 
     /// Resumes what waited for a leader, and repeats requests to earlier leaders.
-    func leaderFound(now: UInt64) {
+    func leaderFound(now: Instant) {
         if waiting.questionsTerm < raft.term { takeBackQuestions() }
         if waiting.parked.isEmpty || raft.transferTarget != nil { return }
         if let leader = raft.leader, unreachable.contains(leader) { return }

@@ -5,6 +5,7 @@
 // member and is proposed again at the next tick. If the database is really full, the leader appends the NOSPACE alarm
 // first, and every member rejects the write at apply. So the quota decides what enters the log, never how it is applied.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -25,7 +26,7 @@ extension Replica {
     }
 
     /// Decides which commands the leader may append now. Appends the alarm if the database is full.
-    func findSpace(for entries: some Sequence<[UInt8]>, now: UInt64) -> SpaceDecision {
+    func findSpace(for entries: some Sequence<[UInt8]>, now: Instant) -> SpaceDecision {
         var decision = SpaceDecision()
         guard let quota = machine.configuration.effectiveQuotaBytes else { return decision }
         updateQuotaLedger()
@@ -48,7 +49,7 @@ extension Replica {
             }
         }
         // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
-        if !decision.postponed.isEmpty { backend.nextCommit = 0 }
+        if !decision.postponed.isEmpty { backend.nextCommit = .distantPast }
         return decision
     }
 

@@ -8,6 +8,7 @@
 // the moment it was requested. If the confirmation took so long that another leader may have started its own count
 // of the lease, the renewal is confirmed again.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -15,7 +16,7 @@ extension Replica {
     /// Whether requests wait for a confirmation and none is in flight.
     var hasReadsToConfirm: Bool { !readBatch.isEmpty && waiting.confirming.isEmpty }
 
-    func read(_ waiter: any ResponseWaiter, now: UInt64) {
+    func read(_ waiter: any ResponseWaiter, now: Instant) {
         guard readBatch.count < configuration.maxPendingReads else {
             return respond(waiter, .rejected(.tooManyRequests))
         }
@@ -23,7 +24,7 @@ extension Replica {
     }
 
     /// Starts one confirmation for all collected requests.
-    func confirm(now: UInt64) {
+    func confirm(now: Instant) {
         let batch = readBatch
         readBatch.removeAll(keepingCapacity: true)
         guard waiting.confirming.count < configuration.maxPendingProposals else {
@@ -70,14 +71,14 @@ extension Replica {
     }
 
     /// Serves the confirmed reads whose index has been applied.
-    func serveReads(now: UInt64) {
+    func serveReads(now: Instant) {
         let applied = machine.appliedIndex
         guard installing == nil, waitingReads.contains(where: { $0.index <= applied }) else { return }
         let ready = waitingReads.filter { $0.index <= applied }
         waitingReads.removeAll { $0.index <= applied }
         for state in ready {
             guard let batch = waiting.takeConfirming(state.context) else { continue }
-            if let oldest = batch.first { outgoingSnapshots.observe(nanoseconds: now &- oldest.since) }
+            if let oldest = batch.first { outgoingSnapshots.observe(now - oldest.since) }
             for item in batch {
                 switch item.kind {
                 case .read(let waiter): respond(waiter, .readReady(term: raft.term))
@@ -91,7 +92,7 @@ extension Replica {
     // MARK: Leases
 
     /// Sends the request to the leader. If this member is the leader, it responds after a confirmation.
-    func ask(_ question: LeaderQuery, _ requester: RequestOrigin, since: UInt64) {
+    func ask(_ question: LeaderQuery, _ requester: RequestOrigin, since: Instant) {
         if raft.role == .leader {
             readBatch.append(ConfirmableRequest(.question(question, requester), since: since))
             return
@@ -108,7 +109,7 @@ extension Replica {
     }
 
     private func confirmed(
-        _ question: LeaderQuery, _ requester: RequestOrigin, since: UInt64, now: UInt64
+        _ question: LeaderQuery, _ requester: RequestOrigin, since: Instant, now: Instant
     ) {
         guard raft.role == .leader, hasAppliedInTerm else {
             // This member lost leadership while the request waited. Nothing has been done for it yet, so ask the next
@@ -119,7 +120,7 @@ extension Replica {
         case .renew(let id):
             // A new leader starts to count leases one election timeout late (`promote`). That covers a confirmation
             // that took less than half an election timeout.
-            if now &- since > configuration.electionNanoseconds / 2, !canReadWithoutRound {
+            if now - since > configuration.electionTimeout / 2, !canReadWithoutRound {
                 readBatch.append(ConfirmableRequest(.question(question, requester), since: now))
                 return
             }
@@ -131,7 +132,7 @@ extension Replica {
         }
     }
 
-    private func renew(_ id: Int64, _ requester: RequestOrigin, since: UInt64, now: UInt64) {
+    private func renew(_ id: Int64, _ requester: RequestOrigin, since: Instant, now: Instant) {
         switch machine.leaseRenew(id, now: leaseClock.read(now)) {
         case .renewed(let seconds):
             statistics.leasesRenewed &+= 1

@@ -5,6 +5,7 @@
 //
 // A sole voter has nobody to ask. It goes on serving the records that are intact, and reports the others.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -17,7 +18,7 @@ extension Replica {
     package var isDamaged: Bool { health.isDamaged }
 
     /// Runs at each tick.
-    func checkIntegrity(_ now: UInt64) {
+    func checkIntegrity(_ now: Instant) {
         noticeDamagedRecords(now)
         forgetRepairedPeers(now)
         compareHashes(now)
@@ -35,12 +36,12 @@ extension Replica {
     // MARK: The damaged member
 
     /// Handles the damaged records that reads have found.
-    func noticeDamagedRecords(_ now: UInt64) {
+    func noticeDamagedRecords(_ now: Instant) {
         let revisions = machine.store.takeDamage()
         if !revisions.isEmpty { found(.records(revisions), now: now) }
     }
 
-    func found(_ damage: Damage, now: UInt64) {
+    func found(_ damage: Damage, now: Instant) {
         if case .failedCommit = damage { backend.committed() }
         // A file that is being replaced no longer matters.
         if installing?.isLoading == true { return }
@@ -57,7 +58,7 @@ extension Replica {
     /// Handles an entry that has changed nothing on a sole voter, because its outcome depends on a damaged record.
     func failedOnDamage(_ entry: Entry) {
         // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
-        backend.nextCommit = 0
+        backend.nextCommit = .distantPast
         guard entry.index <= lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
@@ -67,7 +68,7 @@ extension Replica {
     }
 
     /// The scrub has read the whole file without finding damage. On a sole voter, a compaction may have deleted it.
-    func foundNoDamage(_ now: UInt64) {
+    func foundNoDamage(_ now: Instant) {
         guard health.isUnrepairable, !isRepairing else { return }
         health.markIntact(now: now)
         effects.logEvents.append(.damageGone)
@@ -90,7 +91,7 @@ extension Replica {
         statistics.damageFindings &+= 1
     }
 
-    private func halt(_ now: UInt64) {
+    private func halt(_ now: Instant) {
         health.beginRepair(now: now)
         hashReporter.databaseChanged()
         effects.logEvents.append(.repairStarted)
@@ -110,7 +111,7 @@ extension Replica {
     }
 
     /// Asks the leader for a snapshot. A leader hands over first.
-    private func seekRepair(_ now: UInt64) {
+    private func seekRepair(_ now: Instant) {
         if raft.role == .leader {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
@@ -129,7 +130,7 @@ extension Replica {
     var isHaltedLogFull: Bool { raft.isHalted && raft.log.payloadBytes > configuration.maxPendingBytes }
 
     /// Runs after each installed snapshot.
-    func stateReplaced(_ now: UInt64) {
+    func stateReplaced(_ now: Instant) {
         hashReporter.databaseChanged()
         guard let duration = health.markIntact(now: now) else { return }
         statistics.repairs &+= 1
@@ -138,11 +139,11 @@ extension Replica {
 
     // MARK: Messages
 
-    func send(_ body: IntegrityMessage.Body, to peer: NodeID) {
+    func send(_ body: IntegrityMessage.Body, to peer: MemberID) {
         effects.messages.append(.integrity(IntegrityMessage(from: raft.id, to: peer, body: body)))
     }
 
-    func handle(_ message: IntegrityMessage, now: UInt64) {
+    func handle(_ message: IntegrityMessage, now: Instant) {
         switch message.body {
         case .hashRequest(let request): if message.from == raft.leader { hashRequested(request) }
         case .hashReport(let report): compare(report, of: message.from, now: now)
@@ -156,7 +157,7 @@ extension Replica {
     // MARK: The leader
 
     /// Sends a snapshot to a damaged member. Raft goes on sending it entries, so it still counts for the quorum.
-    private func repair(_ peer: NodeID, from index: LogIndex, now: UInt64) {
+    private func repair(_ peer: MemberID, from index: LogIndex, now: Instant) {
         guard raft.role == .leader, let progress = raft.progress.first(where: { $0.id == peer }) else { return }
         raft.report(peer, isHalted: true)
         repairRequests.received(from: peer, now: now)
@@ -172,15 +173,15 @@ extension Replica {
     }
 
     /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.
-    private func forgetRepairedPeers(_ now: UInt64) {
-        let deadline = now &- min(now, 2 &* configuration.electionNanoseconds)
+    private func forgetRepairedPeers(_ now: Instant) {
+        let deadline = now - configuration.electionTimeout * 2
         for peer in repairRequests.takeRepaired(silentSince: deadline) { raft.report(peer, isHalted: false) }
     }
 
     /// Ignores the member's requests for a while. After a success they were sent before the snapshot arrived.
-    func repairTransferEnded(to peer: NodeID, succeeded: Bool, now: UInt64) {
-        let retry = configuration.repairRetryMilliseconds &* 1_000_000
-        repairRequests.transferEnded(to: peer, nextAt: now &+ (succeeded ? configuration.tickNanoseconds : retry))
+    func repairTransferEnded(to peer: MemberID, succeeded: Bool, now: Instant) {
+        let retry = configuration.repairRetry
+        repairRequests.transferEnded(to: peer, nextAt: now + (succeeded ? configuration.tickInterval : retry))
     }
 
     // MARK: The membership outside the database

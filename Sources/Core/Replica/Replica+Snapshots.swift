@@ -11,6 +11,7 @@
 // in memory. After a crash after the first step, the next start finds that the marker is ahead of the backend, and
 // installs the file (Recovery.swift).
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -30,7 +31,7 @@ extension Replica {
     var mayCopy: Bool { outgoingSnapshots.isOwing && !backend.isCommitting }
 
     /// Requests the snapshots to send, together with a commit of everything applied.
-    func copyWhenReady(now: UInt64) {
+    func copyWhenReady(now: Instant) {
         guard installing == nil, !isRepairing, raft.role == .leader else {
             for request in outgoingSnapshots.takeOwed() { raft.snapshotReported(to: request.to, succeeded: false) }
             return
@@ -44,7 +45,7 @@ extension Replica {
 
     /// Handles the end of a transfer. Raft learns of a failure only when the next attempt is due, because it then asks
     /// for a new snapshot at the peer's next message.
-    func snapshotSent(to peer: NodeID, succeeded: Bool, reusedBytes: UInt64? = nil, now: UInt64) {
+    func snapshotSent(to peer: MemberID, succeeded: Bool, reusedBytes: UInt64? = nil, now: Instant) {
         repairTransferEnded(to: peer, succeeded: succeeded, now: now)
         if succeeded {
             outgoingSnapshots.succeeded(to: peer)
@@ -54,9 +55,9 @@ extension Replica {
     }
 
     /// Runs at each tick. Adapts the rate and repeats failed transfers.
-    func advanceSnapshots(_ now: UInt64) {
-        if let latency = pace.takeLatency() { outgoingSnapshots.observe(nanoseconds: latency) }
-        if let waited = pace.waited(now: now) { outgoingSnapshots.observe(nanoseconds: waited) }
+    func advanceSnapshots(_ now: Instant) {
+        if let latency = pace.takeLatency() { outgoingSnapshots.observe(latency) }
+        if let waited = pace.waited(now: now) { outgoingSnapshots.observe(waited) }
         outgoingSnapshots.tick(isTransferring: isSendingSnapshots)
         paceSnapshots(now)
         for peer in outgoingSnapshots.takeDueRetries(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
@@ -64,11 +65,11 @@ extension Replica {
 
     private var isSendingSnapshots: Bool { raft.isSendingSnapshots || repairRequests.isTransferring }
 
-    private func paceSnapshots(_ now: UInt64) {
-        var exempt: (awaited: [NodeID], pressed: [NodeID])?
+    private func paceSnapshots(_ now: Instant) {
+        var exempt: (awaited: [MemberID], pressed: [MemberID])?
         if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
-            let isStalled = pace.waited(now: now) ?? 0 > configuration.electionNanoseconds
+            let isStalled = pace.waited(now: now) ?? .zero > configuration.electionTimeout
             exempt = (raft.awaitedSnapshots { !isStalled && !unreachable.contains($0) }, raft.pressedSnapshots)
         }
         if let changed = outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }
@@ -104,7 +105,7 @@ extension Replica {
         effects.install = installing.metadata
     }
 
-    func snapshotInstalled(_ snapshot: InstalledSnapshot, now: UInt64) {
+    func snapshotInstalled(_ snapshot: InstalledSnapshot, now: Instant) {
         guard let installing, installing.isLoading else { return }
         machine.reset()
         do {

@@ -1,12 +1,13 @@
 // Everything that is triggered by time: Raft's ticks, request timeouts, the leader's work on leases and compaction,
 // resigning over a stalled disk, and leaving after removal.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
     /// Does everything that is due at `now`. May be called at any time and must be called at `nextWake`.
-    package func tick(now: UInt64) {
+    package func tick(now: Instant) {
         if now >= nextTick {
             countTick(now)
         } else if now >= leaseWake {
@@ -15,14 +16,14 @@ extension Replica {
         advanceBackend(now)
     }
 
-    private func countTick(_ now: UInt64) {
+    private func countTick(_ now: Instant) {
         // A pause (SIGSTOP, suspend, a stalled disk under the thread) counts as a single tick. Time in which this
         // process did not run must not trigger an election.
-        let pause = now &- lastTick
-        nextTick = now &+ configuration.tickNanoseconds
+        let pause = now - lastTick
+        nextTick = now + configuration.tickInterval
         lastTick = now
         isCheckDue = true
-        if pause > configuration.electionNanoseconds { effects.logEvents.append(.stoodStill(pause)) }
+        if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
         if participation.isWaiting {
             continueBootstrapWait(now)
@@ -44,33 +45,33 @@ extension Replica {
         if raft.leader != nil { leaderFound(now: now) }
         checkLeases(now: now)
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
-        if let removedAt, now &- removedAt > 3 &* configuration.electionNanoseconds {
+        if let removedAt, now - removedAt > configuration.electionTimeout * 3 {
             effects.isRemoved = true
         }
         if let stopDeadline, now >= stopDeadline { effects.isStopped = true }
     }
 
     /// Resigns when the disk stalls. The followers can still write, but a leader that cannot would stop them.
-    private func giveUpOverStalledDisk(_ now: UInt64) {
+    private func giveUpOverStalledDisk(_ now: Instant) {
         // If only the backend hangs, this member could win the next election too.
         if raft.role == .leader, isStalled, raft.transferTarget == nil, let target = raft.bestTransferTarget {
             try? raft.transferLeadership(to: target)
         }
         guard raft.role == .leader, raft.confState.voters.count > 1,
             let oldest = persistStarted.first,
-            now &- oldest.at > configuration.electionNanoseconds
+            now - oldest.at > configuration.electionTimeout
         else { return }
         statistics.stallResignations &+= 1
-        leadership.stalled = now &- oldest.at
+        leadership.stalled = now - oldest.at
         raft.resign()
     }
 
     // MARK: Timeouts
 
-    private func expire(_ now: UInt64) {
-        let allowed = configuration.requestTimeoutMilliseconds &* 1_000_000
-        guard now > allowed else { return }
-        let deadline = now &- allowed
+    private func expire(_ now: Instant) {
+        let allowed = configuration.requestTimeout
+        guard now.uptime > allowed else { return }
+        let deadline = now - allowed
         // As in etcd, the error depends on whether a leader was lost while the request waited
         // (server/etcdserver/v3_server.go, parseProposeCtxErr).
         let error: NodeError = waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
@@ -144,13 +145,13 @@ extension Replica {
 
     // MARK: Timers
 
-    private func runLeaderTimers(_ now: UInt64) {
+    private func runLeaderTimers(_ now: Instant) {
         raiseFeatureLevel(now)
         recordHistory(now)
         // A change may have waited for an entry that is applied by now.
         changes.isDue = true
         if let target = autoCompactor.tick(
-            now: now / 1_000_000, currentRevision: machine.store.currentRevision),
+            now: now, currentRevision: machine.store.currentRevision),
             target > machine.store.compactRevision
         {
             proposeOwn(Command.compact(revision: target, origin: .core), now: now)
@@ -160,11 +161,11 @@ extension Replica {
         manageMembers(now)
     }
 
-    private func compactForQuota(_ now: UInt64) {
+    private func compactForQuota(_ now: Instant) {
         let quota = machine.configuration.effectiveQuotaBytes
         guard
             let target = quotaCompactor.tick(
-                now: now / 1_000_000, usedBytes: machine.storageBytes, quotaBytes: quota,
+                now: now, usedBytes: machine.storageBytes, quotaBytes: quota,
                 currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision)
         else { return }
         effects.logEvents.append(
@@ -177,12 +178,12 @@ extension Replica {
 
     /// Publishes this member's name and client URLs through the log if they have changed. Repeats the proposal
     /// until it is applied.
-    func publish(_ now: UInt64) {
+    func publish(_ now: Instant) {
         notePublished()
         guard !isPublished, serving.level != .nothing, raft.leader != nil, now >= publishAt,
             let known = machine.member(raft.id)
         else { return }
-        publishAt = now &+ configuration.electionNanoseconds
+        publishAt = now + configuration.electionTimeout
         var published = known
         published.name = member.name
         published.clientURLs = member.clientURLs

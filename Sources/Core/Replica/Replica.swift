@@ -9,6 +9,7 @@
 // State (requests and timers). Interface holds the inputs, responses and effects, Peers the messages to other members,
 // and Disk what is needed to start.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -43,43 +44,43 @@ package final class Replica {
     var uncertainTerm: Term
     var changes = ChangeQueue()
     /// Members that are currently unreachable.
-    var unreachable: [NodeID] = []
+    var unreachable: [MemberID] = []
     /// When each member was last heard from.
-    var lastHeard: [(id: NodeID, at: UInt64)] = []
+    var lastHeard: [(id: MemberID, at: Instant)] = []
     var transfer: PendingTransfer?
     var participation: Participation
     /// When this member starts the first election of a new cluster; nil if it does not.
-    var firstElectionAt: UInt64?
+    var firstElectionAt: Instant?
     /// What only an operator can do to make this member serve; nil if there is nothing.
     package internal(set) var advice: String?
     var management = Management()
     var logRepair: LogRepair?
     /// The leader of the last soft state. Needed to count leader changes as etcd does.
-    private var seenLeader: NodeID?
+    private var seenLeader: MemberID?
     /// The ages of log entries, to report how far followers are behind.
     var logAges = LogAges()
     /// The last reported lag of the followers.
     var reportedLag: [FollowerLag] = []
 
-    // Time, in nanoseconds of the host's clock.
-    var nextTick: UInt64
+    // Time of the host's clock.
+    var nextTick: Instant
     /// When the last tick was counted.
-    var lastTick: UInt64
+    var lastTick: Instant
     /// Whether a tick has passed since the invariants were checked.
     var isCheckDue = false
     var leaseClock: LeaseClock
     /// When leases need attention next; `.max` when nothing is planned.
-    var leaseWake = UInt64.max
+    var leaseWake = Instant.distantFuture
 
     // Leadership.
     var leadership: Leadership
     /// Whether this leader has applied an entry of its current term.
     package internal(set) var hasAppliedInTerm = false
     /// Batches that the host has not reported as durable, with the time when each was handed out.
-    var persistStarted: [(sequence: UInt64, at: UInt64)] = []
+    var persistStarted: [(sequence: UInt64, at: Instant)] = []
     var pace = CommitPacer()
-    var publishAt: UInt64 = 0
-    var nextHistoryProposal: UInt64 = 0
+    var publishAt: Instant = .distantPast
+    var nextHistoryProposal: Instant = .distantPast
     /// The level that this leader has put into its log in this term.
     var proposedFeatureLevel = FeatureLevel.oldest
     /// Whether the cluster's membership lists this member's name and client URLs.
@@ -113,12 +114,12 @@ package final class Replica {
 
     // Stop and removal.
     /// When this member's removal was applied.
-    var removedAt: UInt64?
-    var stopDeadline: UInt64?
+    var removedAt: Instant?
+    var stopDeadline: Instant?
 
     package init(
         raft: RaftCore, machine: StateMachine, member: Member, run: UInt64, peerInfo: PeerInfo,
-        savedMembership: SavedMembership? = nil, configuration: ReplicaConfiguration, now: UInt64
+        savedMembership: SavedMembership? = nil, configuration: ReplicaConfiguration, now: Instant
     ) {
         self.raft = raft
         self.machine = machine
@@ -138,16 +139,16 @@ package final class Replica {
         management.wanted = configuration.wantedMembers
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
-        nextTick = now &+ configuration.tickNanoseconds
+        nextTick = now + configuration.tickInterval
         lastTick = now
-        leaseClock = LeaseClock(tickNanoseconds: configuration.tickNanoseconds, now: now)
-        autoCompactor = AutoCompactor(configuration.autoCompaction, now: now / 1_000_000)
+        leaseClock = LeaseClock(tickInterval: configuration.tickInterval, now: now)
+        autoCompactor = AutoCompactor(configuration.autoCompaction, now: now)
         quotaCompactor = QuotaCompactor(configuration.quotaCompaction)
         backend = BackendSchedule(releasedIndex: machine.appliedIndex)
         // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
         backend.isCompacting = machine.store.compactRevision > 0
         outgoingSnapshots = OutgoingSnapshots(configuration)
-        health = DatabaseHealth(electionNanoseconds: configuration.electionNanoseconds)
+        health = DatabaseHealth(electionTimeout: configuration.electionTimeout)
         hashComparison = HashComparison(configuration, compactRevision: machine.store.compactRevision, now: now)
         lastIndexAtStart = raft.lastIndex
         self.savedMembership = savedMembership
@@ -167,8 +168,8 @@ package final class Replica {
         if !participation.isEvicted { raft.campaign() }
     }
 
-    /// Feeds one input. `now` is monotonic, in nanoseconds.
-    package func handle(_ input: ReplicaInput, now: UInt64) {
+    /// Feeds one input. `now` is monotonic.
+    package func handle(_ input: ReplicaInput, now: Instant) {
         switch input {
         case .propose(let proposal):
             statistics.proposedBytes &+= UInt64(proposal.entry.count)
@@ -228,7 +229,7 @@ package final class Replica {
         }
     }
 
-    private func receive(_ message: PeerMessage, now: UInt64) {
+    private func receive(_ message: PeerMessage, now: Instant) {
         guard !participation.isEvicted, !participation.ignores(message.from) else { return }
         noteHeard(message.from, now)
         switch message {
@@ -238,7 +239,7 @@ package final class Replica {
             if case .snapshot = message.body {
                 statistics.rejectedMessages &+= 1
                 effects.warnings.append(
-                    "member \(String(message.from, radix: 16)) sent a snapshot message without its data")
+                    "member \(message.from) sent a snapshot message without its data")
                 return
             }
             if case .append = message.body, isHaltedLogFull { return }
@@ -249,7 +250,7 @@ package final class Replica {
         }
     }
 
-    private func noteHeard(_ peer: NodeID, _ now: UInt64) {
+    private func noteHeard(_ peer: MemberID, _ now: Instant) {
         if let position = lastHeard.firstIndex(where: { $0.id == peer }) {
             lastHeard[position].at = now
         } else if machine.members.contains(where: { $0.id == peer }) {
@@ -257,7 +258,7 @@ package final class Replica {
         }
     }
 
-    func heard(_ peer: NodeID) -> UInt64? { lastHeard.first { $0.id == peer }?.at }
+    func heard(_ peer: MemberID) -> Instant? { lastHeard.first { $0.id == peer }?.at }
 
     func step(_ message: Message) {
         let term = raft.term
@@ -280,12 +281,12 @@ package final class Replica {
     // MARK: Effects
 
     /// Applies what is committed and returns all pending effects. Call it until `hasEffects` is false.
-    package func takeEffects(now: UInt64) -> Effects {
+    package func takeEffects(now: Instant) -> Effects {
         if !proposals.isEmpty { propose(now: now) }
         if hasReadsToConfirm { confirm(now: now) }
         if !changes.isEmpty { proposeChanges() }
         raft.gathersEntries = pace.isQuick(
-            commit: raft.commitIndex, limit: configuration.quickCommitNanoseconds, now: now)
+            commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
         if raft.hasReady { takeReady(now: now) }
         if installing != nil { installWhenReady() }
         if outgoingSnapshots.isOwing { copyWhenReady(now: now) }
@@ -306,7 +307,7 @@ package final class Replica {
             || mayInstall || mayCopy || mayDefragment || (changes.isDue && !changes.isEmpty)
     }
 
-    private func takeReady(now: UInt64) {
+    private func takeReady(now: Instant) {
         let ready = raft.takeReady()
         if let soft = ready.softState { roleChanged(soft, now: now) }
         for message in ready.messages {
@@ -334,17 +335,17 @@ package final class Replica {
         }
     }
 
-    private func roleChanged(_ soft: SoftState, now: UInt64) {
+    private func roleChanged(_ soft: SoftState, now: Instant) {
         effects.softState = soft
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
-            electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
+            electionTimeout: configuration.electionTimeout, heard: heard, name: name)
         health.leaderChanged()
         repairRequests = RepairRequests()
         hashComparison.leaderChanged()
         hashReporter.leaderChanged()
         outgoingSnapshots.leaderChanged()
-        nextHistoryProposal = 0
+        nextHistoryProposal = .distantPast
         proposedFeatureLevel = .oldest
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         hasAppliedInTerm = false
@@ -378,7 +379,7 @@ package final class Replica {
 extension Replica {
     package var term: Term { raft.term }
     package var role: Role { raft.role }
-    package var leader: NodeID? { raft.leader }
+    package var leader: MemberID? { raft.leader }
     package var commitIndex: LogIndex { raft.commitIndex }
     package var lastIndex: LogIndex { raft.lastIndex }
     package var isLearner: Bool { raft.confState.isLearner(raft.id) }
@@ -408,13 +409,13 @@ extension Replica {
         raft.appliedIndex > 0 && hasDeparted(raft.id)
     }
 
-    func hasDeparted(_ id: NodeID) -> Bool { machine.isRemoved(id) && !raft.confState.contains(id) }
+    func hasDeparted(_ id: MemberID) -> Bool { machine.isRemoved(id) && !raft.confState.contains(id) }
 
     /// Removed members whose votes are no longer needed. The transport must refuse their connections.
-    var departedMembers: [NodeID] {
+    var departedMembers: [MemberID] {
         machine.removedMembers.filter(hasDeparted)
     }
 
-    /// When `tick` must be called next, in nanoseconds.
-    package var nextWake: UInt64 { min(nextTick, leaseWake, backendWake) }
+    /// When `tick` must be called next.
+    package var nextWake: Instant { min(nextTick, leaseWake, backendWake) }
 }

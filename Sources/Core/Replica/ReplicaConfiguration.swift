@@ -3,31 +3,31 @@ import MoonraftStateMachine
 
 /// Times and limits of a replica. Times are in the host's monotonic clock.
 package struct ReplicaConfiguration: Sendable {
-    /// One tick, in milliseconds (`heartbeat-interval`).
-    package var tickMilliseconds: UInt64 = 100
+    /// One tick (`heartbeat-interval`).
+    package var tickInterval: Duration = .milliseconds(100)
     /// Ticks of an election timeout (`election-timeout`).
     package var electionTicks = 10
-    /// Commit to the backend at least this often, in milliseconds (`backend-batch-interval`).
-    package var backendIntervalMilliseconds: UInt64 = 100
+    /// Commit to the backend at least this often (`backend-batch-interval`).
+    package var backendInterval: Duration = .milliseconds(100)
     /// Commit early after this many applied entries (`backend-batch-limit`).
     package var backendBatchRecords = 10_000
-    /// A request that has no response after this time fails with "request timed out", in milliseconds. As in etcd: 5 s
+    /// A request that has no response after this time fails with "request timed out". As in etcd: 5 s
     /// plus two election timeouts.
-    package var requestTimeoutMilliseconds: UInt64 = 7_000
+    package var requestTimeout: Duration = .seconds(7)
     /// Index entries examined in one step of a compaction, and deletions that make a commit due
     /// (`compaction-batch-limit`).
     package var compactionBatch = 1000
-    /// Pause between two steps, in milliseconds (`compaction-sleep-interval`).
-    package var compactionPauseMilliseconds: UInt64 = 10
+    /// Pause between two steps (`compaction-sleep-interval`).
+    package var compactionPause: Duration = .milliseconds(10)
     /// The maximum number of revocations of expired leases that are not applied yet.
     package var maxExpiredLeases = 1000
     package var autoCompaction = AutoCompaction.off
     package var quotaCompaction = QuotaCompaction()
-    /// Wait before a failed snapshot transfer to a member is repeated, in milliseconds. It doubles with each
+    /// Wait before a failed snapshot transfer to a member is repeated. It doubles with each
     /// further failure.
-    package var snapshotRetryMinimumMilliseconds: UInt64 = 1_000
-    /// Longest such wait, in milliseconds. Waits end with a tick.
-    package var snapshotRetryMaximumMilliseconds: UInt64 = 30_000
+    package var firstSnapshotRetry: Duration = .seconds(1)
+    /// Longest such wait. Waits end with a tick.
+    package var maxSnapshotRetry: Duration = .seconds(30)
     /// Applied entries between two releases of log segments (`snapshot-count`).
     package var snapshotCount: UInt64 = 10_000
     /// Entries kept in the log before the released index (`snapshot-catchup-entries`).
@@ -42,19 +42,19 @@ package struct ReplicaConfiguration: Sendable {
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256
     /// A leader batches new entries if a recent commit took less than this (``CommitPacer``); 0: never.
-    package var quickCommitNanoseconds: UInt64 = 2_000_000
+    package var quickCommitTime: Duration = .milliseconds(2)
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20
     /// Membership changes that wait for the one in progress; further ones are rejected.
     package var maxQueuedChanges = 16
     /// Runs of other members whose request numbers are remembered, to detect repeated requests.
     package var maxKnownRuns = 1024
-    /// Time between two comparisons of the members' running hashes, in milliseconds.
-    package var hashComparisonMilliseconds: UInt64 = 1_000
+    /// Time between two comparisons of the members' running hashes.
+    package var hashComparisonInterval: Duration = .seconds(1)
     /// Time between two comparisons of the members' histories (`corrupt-check-time`); nil for one in each run.
-    package var historyComparisonNanoseconds: UInt64?
-    /// Wait before a damaged member gets another snapshot after a failed transfer, in milliseconds.
-    package var repairRetryMilliseconds: UInt64 = 3_000
+    package var historyComparisonInterval: Duration?
+    /// Wait before a damaged member gets another snapshot after a failed transfer.
+    package var repairRetry: Duration = .seconds(3)
     /// Reject membership changes that would risk the quorum (`strict-reconfig-check`).
     package var strictReconfiguration = true
     /// Requests that wait for a commit to the backend (Hash, Snapshot); further ones are rejected.
@@ -62,14 +62,14 @@ package struct ReplicaConfiguration: Sendable {
     /// The maximum number of learners at one time (etcd `max-learners`). Each one costs the leader a full log stream,
     /// although no write waits for it. The leader's setting applies.
     package var maxLearners = 1
-    /// A proposal that takes at least this long is reported to its waiter; `.max`: never. It is a fraction of
+    /// A proposal that takes at least this long is reported to its waiter. It is a fraction of
     /// `log.slow-request`, because a request also spends time elsewhere.
-    package var lateNanoseconds = UInt64.max
-    /// How long a new initial member waits for the other members' Hello messages, in milliseconds; 0: until all have
+    package var slowProposalTime = Duration.never
+    /// How long a new initial member waits for the other members' Hello messages; 0: until all have
     /// arrived (`cluster.founding-wait`).
-    package var bootstrapWaitMilliseconds: UInt64 = 0
+    package var bootstrapWait: Duration = .zero
     /// The same limit once a member of the running cluster has admitted it, if the other limit is 0.
-    package var joinWaitMilliseconds: UInt64 = 10_000
+    package var joinWait: Duration = .seconds(10)
     /// The wanted members at the start; nil if the operator changes the membership (`cluster.size`).
     package var wantedMembers: WantedMembers?
     /// The level above which this member does not let the cluster rise; nil for none (`cluster.max-feature-level`).
@@ -77,14 +77,13 @@ package struct ReplicaConfiguration: Sendable {
     /// Whether an unused cluster serves no clients until an import has ended (`cluster.await-migration`).
     package var awaitsMigration = false
     /// An activation of plugins fails when a member that can be reached has not responded after this time.
-    package var activationTimeoutMilliseconds: UInt64 = 60_000
-    /// Microseconds since 1970 at the moment when the host's monotonic clock was 0, modulo 2⁶⁴.
-    package var wallClockOffsetMicroseconds: UInt64 = 0
+    package var activationTimeout: Duration = .seconds(60)
+    /// The time since 1970 at the moment when the host's monotonic clock was 0.
+    package var wallClockOffset = Duration.zero
     /// The cluster version, which a leader writes with the first entry of its term.
     package var clusterVersion = ""
 
     package init() {}
 
-    package var tickNanoseconds: UInt64 { tickMilliseconds &* 1_000_000 }
-    package var electionNanoseconds: UInt64 { tickNanoseconds &* UInt64(max(1, electionTicks)) }
+    package var electionTimeout: Duration { tickInterval * max(1, electionTicks) }
 }

@@ -1,5 +1,6 @@
 // Active alarms. An alarm concerns the whole cluster, and an operator must clear it.
 
+import MoonraftBase
 import MoonraftWire
 
 /// etcdserverpb.AlarmType without NONE, and one type of our own.
@@ -28,10 +29,10 @@ package typealias AlarmAction = Etcdserverpb_AlarmRequest.AlarmAction
 
 /// An active alarm.
 package struct Alarm: Hashable, Comparable, Sendable {
-    package var member: UInt64
+    package var member: MemberID
     package var type: AlarmType
 
-    package init(member: UInt64, type: AlarmType) {
+    package init(member: MemberID, type: AlarmType) {
         self.member = member
         self.type = type
     }
@@ -51,12 +52,12 @@ package struct Alarm: Hashable, Comparable, Sendable {
 extension Alarm: ProtobufRepresentable {
     package init(proto: Etcdserverpb_AlarmMember) throws(ApplyError) {
         guard let type = AlarmType(proto.alarm) else { throw .malformed }
-        self.init(member: proto.memberID, type: type)
+        self.init(member: MemberID(proto.memberID), type: type)
     }
 
     package var proto: Etcdserverpb_AlarmMember {
         .with {
-            $0.memberID = member
+            $0.memberID = member.rawValue
             $0.alarm = type.proto
         }
     }

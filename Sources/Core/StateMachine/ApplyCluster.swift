@@ -1,5 +1,6 @@
 // Alarms and the cluster version.
 
+import MoonraftBase
 import MoonraftWire
 import MoonraftMVCC
 
@@ -12,7 +13,7 @@ extension StateMachine {
     /// check for these.
     func applyAlarm(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin) throws(ApplyError) -> ApplyResult {
         let request: Etcdserverpb_AlarmRequest = try decodeProto(body)
-        let member = request.memberID
+        let member = MemberID(request.memberID)
         let type = AlarmType(request.alarm).flatMap { origin == .core || $0 == $0.onTheWire ? $0 : nil }
 
         var listed: [Alarm] = []

@@ -5,6 +5,7 @@
 // The rules in this file only use replicated state, so every member reaches the same decision. The leader checks before
 // it proposes a change whether that would put the quorum at risk.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftWire
 
@@ -13,11 +14,11 @@ extension StateMachine {
     package var members: [Member] { memberByID.values.sorted { $0.id < $1.id } }
 
     /// Ids of removed members, ascending. They can never be used again.
-    package var removedMembers: [UInt64] { removedIDs.sorted() }
+    package var removedMembers: [MemberID] { removedIDs.sorted() }
 
-    package func isRemoved(_ id: UInt64) -> Bool { removedIDs.contains(id) }
+    package func isRemoved(_ id: MemberID) -> Bool { removedIDs.contains(id) }
 
-    package func member(_ id: UInt64) -> Member? { memberByID[id] }
+    package func member(_ id: MemberID) -> Member? { memberByID[id] }
 
     /// Why the current membership does not allow a change; nil when it does. The order of the checks is etcd's
     /// (ValidateConfigurationChange).
@@ -130,7 +131,7 @@ extension StateMachine {
     }
 
     /// Whether a member other than `id` has one of these URLs.
-    private func isPeerURLTaken(_ urls: [String], by id: UInt64) -> Bool {
+    private func isPeerURLTaken(_ urls: [String], by id: MemberID) -> Bool {
         memberByID.values.contains { member in
             member.id != id && member.peerURLs.contains(where: urls.contains)
         }

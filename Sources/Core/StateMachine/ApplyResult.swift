@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftMVCC
 
 /// The effect of one log entry, and the response to its request.
@@ -60,7 +61,7 @@ package enum ApplyEffect: Equatable, Sendable {
     case leaseGranted(id: Int64, ttlSeconds: Int64)
     case leaseRevoked(id: Int64, expired: Bool, keys: Int)
     case leasesCheckpointed(count: Int)
-    case alarmChanged(member: UInt64, type: AlarmType, active: Bool)
+    case alarmChanged(member: MemberID, type: AlarmType, active: Bool)
     /// Records have been imported from another cluster. They cannot be read yet.
     case imported(bytes: Int)
     /// Users and roles have been imported.
@@ -73,7 +74,7 @@ package enum ApplyEffect: Equatable, Sendable {
     /// The entry raises the level to a number that only a later release knows. This member must not apply another entry.
     case featureLevelUnsupported(UInt32)
     /// A member published itself, or its peer URLs were changed.
-    case memberUpdated(id: UInt64)
+    case memberUpdated(id: MemberID)
     case membershipChanged([MembershipChange])
     case clusterVersionChanged(String)
     /// Users or roles have changed, or authentication was enabled or disabled.

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftWire
 
@@ -48,11 +49,11 @@ extension Command {
     }
 
     package static func alarm(
-        _ action: AlarmAction, member: UInt64, type: AlarmType?, origin: Origin = .client, caller: Caller? = nil
+        _ action: AlarmAction, member: MemberID, type: AlarmType?, origin: Origin = .client, caller: Caller? = nil
     ) -> [UInt8] {
         let request = Etcdserverpb_AlarmRequest.with {
             $0.action = action
-            $0.memberID = member
+            $0.memberID = member.rawValue
             $0.alarm = type?.proto ?? .none
         }
         return encode(kind: .alarm, origin: origin, body: request.encoded, caller: caller)
@@ -62,7 +63,7 @@ extension Command {
         encode(kind: .memberUpdate, origin: .core, body: member.encoded)
     }
 
-    package static func memberURLs(id: UInt64, _ peerURLs: [String], caller: Caller? = nil) -> [UInt8] {
+    package static func memberURLs(id: MemberID, _ peerURLs: [String], caller: Caller? = nil) -> [UInt8] {
         let member = Member(id: id, name: "", peerURLs: peerURLs, clientURLs: [])
         return encode(kind: .memberURLs, body: member.encoded, caller: caller)
     }

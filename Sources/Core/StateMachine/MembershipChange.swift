@@ -6,18 +6,19 @@
 //   byte 2…  add: etcdserverpb.Member {1 ID, 3 peerURLs*, 5 isLearner}
 //            remove, promote: the member id, 8 bytes little endian
 
+import MoonraftBase
 import MoonraftKVCodec
 
 /// A change of the cluster's members (etcd api/etcdserverpb/rpc.proto, service Cluster).
 package enum MembershipChange: Equatable, Sendable {
     /// The node that accepts the request chooses the id. `isLearner` decides whether the new member votes.
     case add(Member)
-    case remove(UInt64)
+    case remove(MemberID)
     /// Makes a learner a voter.
-    case promote(UInt64)
+    case promote(MemberID)
 
     /// The id of the member that is changed.
-    package var memberID: UInt64 {
+    package var memberID: MemberID {
         switch self {
         case .add(let member): member.id
         case .remove(let id), .promote(let id): id
@@ -78,14 +79,14 @@ extension MembershipChange {
         return member
     }
 
-    private static func id(_ bytes: [UInt8]) throws(ApplyError) -> UInt64 {
+    private static func id(_ bytes: [UInt8]) throws(ApplyError) -> MemberID {
         guard bytes.count == 10 else { throw .malformed }
         let id = bytes[2...].reversed().reduce(UInt64(0)) { $0 &<< 8 | UInt64($1) }
         if id == 0 { throw .malformed }
-        return id
+        return MemberID(id)
     }
 
-    private static func littleEndian(_ id: UInt64) -> [UInt8] {
-        withUnsafeBytes(of: id.littleEndian) { [UInt8]($0) }
+    private static func littleEndian(_ id: MemberID) -> [UInt8] {
+        withUnsafeBytes(of: id.rawValue.littleEndian) { [UInt8]($0) }
     }
 }

@@ -123,7 +123,7 @@ extension StateMachine {
             persistence.frozenTermStarts = termStarts
         }
         if origin != persistence.frozenOrigin {
-            changes.append(meta(StateKey.origin, StateBytes.bigEndian(origin)))
+            changes.append(meta(StateKey.origin, StateBytes.bigEndian(origin.rawValue)))
             persistence.frozenOrigin = origin
         }
         if store.compactRevision >= 0 {

@@ -1,9 +1,10 @@
+import MoonraftBase
 import MoonraftMVCC
 
 /// Changes since the last freeze.
 struct PersistenceState {
     var alarms: Set<Alarm> = []
-    var members: Set<UInt64> = []
+    var members: Set<MemberID> = []
     var clusterVersion = false
     /// Users and roles as the last commit wrote them.
     var frozenAuth = AuthState()
@@ -17,5 +18,5 @@ struct PersistenceState {
     var frozenImport: ImportState?
     var frozenHistory = HistoryIdentity()
     var frozenTermStarts = TermStarts()
-    var frozenOrigin: UInt64 = 0
+    var frozenOrigin: MemberID = 0
 }

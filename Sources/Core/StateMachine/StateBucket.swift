@@ -32,6 +32,8 @@
 // were tombstones and have been compacted away (etcd issue 17780). The keys of a lease are not stored, because the
 // key index holds the lease of every key.
 
+import MoonraftBase
+
 /// A bucket of the backend other than `key`.
 package enum StateBucket: String, CaseIterable, Sendable {
     case meta
@@ -107,12 +109,12 @@ enum StateBytes {
     }
 
     /// The id in a key that `hex` has written; nil when it is malformed.
-    static func id(fromHex bytes: UnsafeRawBufferPointer) -> UInt64? {
+    static func id(fromHex bytes: UnsafeRawBufferPointer) -> MemberID? {
         guard bytes.count <= 16, let text = String(validating: bytes, as: UTF8.self),
-            let id = UInt64(text, radix: 16), id != 0
+            let id = MemberID(hexadecimal: text), id != 0
         else { return nil }
         return id
     }
 
-    static func hex(_ id: UInt64) -> [UInt8] { [UInt8](String(id, radix: 16).utf8) }
+    static func hex(_ id: MemberID) -> [UInt8] { [UInt8](id.description.utf8) }
 }

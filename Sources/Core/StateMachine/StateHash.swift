@@ -12,7 +12,7 @@ extension StateMachine {
         writer.int64(3, store.compactRevision)
         writer.int64(4, Int64(leaseCount))
         writer.nested(5) { auth.encode(into: &$0) }
-        for member in members { writer.uint64(6, member.id) }
+        for member in members { writer.uint64(6, member.id.rawValue) }
         writer.uint64(7, plugins.activation)
         return writer.bytes.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
     }
@@ -39,7 +39,7 @@ extension StateMachine {
         }
         writer.string(9, clusterVersion ?? "")
         writer.uint64(10, UInt64(recordsHash()))
-        for id in removedMembers { writer.uint64(11, id) }
+        for id in removedMembers { writer.uint64(11, id.rawValue) }
         writer.int64(12, lessor.clock)
         writer.nested(13) { auth.encode(into: &$0) }
         if !plugins.isUnused { writer.message(14, plugins.hashedBytes) }

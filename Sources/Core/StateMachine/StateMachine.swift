@@ -4,6 +4,7 @@
 // restart. Time is an argument. It only decides when the leader *proposes* a revocation or a checkpoint, never what an
 // entry does.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 
@@ -17,9 +18,9 @@ package final class StateMachine {
     var lessor: Lessor
 
     var alarmSet = AlarmSet()
-    var memberByID: [UInt64: Member] = [:]
+    var memberByID: [MemberID: Member] = [:]
     /// Ids of removed members. Ids are never removed from this list, because a removed member must not come back.
-    var removedIDs: Set<UInt64> = []
+    var removedIDs: Set<MemberID> = []
     /// The version that the cluster has agreed on, such as "3.6.0"; nil before the first agreement.
     package internal(set) var clusterVersion: String?
 
@@ -47,7 +48,7 @@ package final class StateMachine {
     package internal(set) var termStarts = TermStarts()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
     /// carries it along, so a copy can be told from an independent witness (Replica/Integrity/HashVerdict.swift).
-    package var origin: UInt64 = 0
+    package var origin: MemberID = 0
 
     /// Index and term of the last applied entry.
     package internal(set) var appliedIndex: UInt64 = 0

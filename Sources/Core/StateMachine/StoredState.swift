@@ -1,6 +1,7 @@
 // Access to the buckets for tools that work on a backend without running it: restoring a backup, checking one,
 // `--force-new-cluster`. The encodings are those of StateBucket.swift and Persistence.swift.
 
+import MoonraftBase
 import MoonraftKVCodec
 
 /// The contents of bucket `meta`.
@@ -19,7 +20,7 @@ package struct StoredMeta: Equatable, Sendable {
     package var history = HistoryIdentity()
     package var termStarts = TermStarts()
     /// See `StateMachine.origin`.
-    package var origin: UInt64 = 0
+    package var origin: MemberID = 0
 
     package init() {}
 
@@ -47,7 +48,7 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
         case StateKey.history: return Self.take(try? HistoryIdentity(value), &history)
         case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
-        case StateKey.origin: return Self.take(StateBytes.number(value), &origin)
+        case StateKey.origin: return Self.take(StateBytes.number(value).map { MemberID($0) }, &origin)
         default: break
         }
         return true
@@ -80,7 +81,7 @@ package struct StoredMeta: Equatable, Sendable {
                 StateKey.forcedMembershipIndex,
                 forcedMembershipIndex == 0 ? nil : StateBytes.bigEndian(forcedMembershipIndex)),
             meta(StateKey.history, history == HistoryIdentity() ? nil : history.encoded),
-            meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin)),
+            meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin.rawValue)),
             meta(StateKey.scheduledCompactRevision, revision(scheduledCompactRevision)),
             meta(StateKey.appliedTerm, StateBytes.bigEndian(appliedTerm)),
             meta(StateKey.termStarts, termStarts == TermStarts() ? nil : termStarts.encoded),
@@ -107,12 +108,12 @@ package enum StoredState {
     }
 
     /// The change that deletes a member.
-    package static func noMember(_ id: UInt64) -> BucketChange {
+    package static func noMember(_ id: MemberID) -> BucketChange {
         BucketChange(bucket: .members, key: StateBytes.hex(id), value: nil)
     }
 
     /// The change that records an id as removed, or deletes that record.
-    package static func removedMember(_ id: UInt64, isRemoved: Bool) -> BucketChange {
+    package static func removedMember(_ id: MemberID, isRemoved: Bool) -> BucketChange {
         BucketChange(
             bucket: .membersRemoved, key: StateBytes.hex(id),
             value: isRemoved ? [UInt8]("removed".utf8) : nil)
@@ -149,7 +150,7 @@ package enum StoredState {
             return StateBytes.hex(member.id).elementsEqual(key)
         case .membersRemoved:
             guard key.count <= 16, let text = String(validating: key, as: UTF8.self),
-                let id = UInt64(text, radix: 16)
+                let id = MemberID(hexadecimal: text)
             else { return false }
             return StateBytes.hex(id).elementsEqual(key)
         case .plugins:

@@ -56,7 +56,7 @@ package final class CredentialWorker: Sendable {
             batch.removeAll(keepingCapacity: true)
             // The login comes first, so it is checked by plugins that are at least as new as it is.
             let login = logins.next()
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ (login == nil ? 1_000_000_000 : 0))
+            jobs.take(into: &batch, deadline: Instant.now + (login == nil ? .seconds(1) : .zero))
             for job in batch {
                 switch job {
                 case .login: break

@@ -1,5 +1,6 @@
 // Audit records that the node creates itself: about changes of its plugins and members, and summaries.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -34,7 +35,7 @@ package final class NodeAudit: Sendable {
         self.startID = startID
     }
 
-    private static var now: Double { Double(monotonicNanoseconds()) / 1e9 }
+    private static var now: Double { Instant.now.uptime.inSeconds }
 
     private func record(
         _ rpc: RPCKind, _ name: String, by identity: PluginIdentity = PluginIdentity(), _ details: AuditRecord.Details
@@ -43,7 +44,7 @@ package final class NodeAudit: Sendable {
         request.name = name
         var record = AuditRecord(
             stage: .completed, id: "\(startID)-node.\(number.add(1, ordering: .relaxed).newValue)",
-            microseconds: Int64(clamping: wallClockNanoseconds() / 1000), clusterID: node.clusterID,
+            microseconds: timeSince1970().wholeMicroseconds, clusterID: node.clusterID,
             memberID: node.memberID, request: request, identity: identity)
         record.details = details
         record.ignoresStages = true
@@ -91,7 +92,8 @@ package final class NodeAudit: Sendable {
         default: return nil
         }
         let urls = JSONValue.array(member.peerURLs.map { .string($0) })
-        return record(rpc, member.name, [("member", .id(member.id)), ("peer_urls", urls), ("managed", .boolean(true))])
+        return record(
+            rpc, member.name, [("member", .id(member.id.rawValue)), ("peer_urls", urls), ("managed", .boolean(true))])
     }
 
     // MARK: Changes of plugins
@@ -148,7 +150,7 @@ package final class NodeAudit: Sendable {
     package func record(ofFailed activation: PluginActivation, _ cluster: PluginState) -> AuditRecord {
         let details =
             Self.details(ofSet: activation.set, in: cluster)
-            + [("activation", .counter(activation.id)), ("rejected_by", .id(activation.member))]
+            + [("activation", .counter(activation.id)), ("rejected_by", .id(activation.member.rawValue))]
         return record(.pluginSwitch, "set \(activation.set)", by: requester(of: activation.id), details)
             .completed(activation.reason)
     }
@@ -161,7 +163,7 @@ extension AuditRecord {
     package func completed(_ problem: String?) -> AuditRecord {
         var record = self
         record.stage = .completed
-        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        record.microseconds = timeSince1970().wholeMicroseconds
         if let problem {
             record.code = Int(RPCCode.failedPrecondition.rawValue)
             record.message = problem
@@ -175,5 +177,5 @@ extension JSONValue {
     package static func counter(_ number: UInt64) -> JSONValue { .integer(Int64(clamping: number)) }
 
     /// The id of a member or cluster, as `moonctl` prints it.
-    package static func id(_ id: UInt64) -> JSONValue { .string(String(id, radix: 16)) }
+    package static func id(_ id: UInt64) -> JSONValue { .string(id.description) }
 }

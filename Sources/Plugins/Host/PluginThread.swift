@@ -69,10 +69,10 @@ package final class PluginThread: Sendable {
     private static let maxNapBytes = 4 << 20
     /// How long the thread pauses after a write. Records for which no request waits collect during this time, so that
     /// one wake-up and one write serve all of them.
-    private static let napNanoseconds: UInt64 = 10_000_000
-    private static let tickNanoseconds: UInt64 = 1_000_000_000
+    private static let napTime: Duration = .milliseconds(10)
+    private static let tickInterval: Duration = .seconds(1)
     /// How long a stop waits for other systems to receive events.
-    private static let finishNanoseconds: UInt64 = 2_000_000_000
+    private static let finishTimeout: Duration = .seconds(2)
 
     package init(
         node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
@@ -157,7 +157,7 @@ package final class PluginThread: Sendable {
     /// Counts and logs a request that is rejected because its audit record could not be written.
     package func noteRejection(_ record: AuditRecord, _ reason: String) {
         counters.withLock { $0.auditRejections += 1 }
-        let now = Double(monotonicNanoseconds()) / 1e9
+        let now = Instant.now.uptime.inSeconds
         guard let dropped = rejectionLines.withLock({ $0.take(now: now) }) else { return }
         var metadata: Logger.Metadata = [
             "hook": "audit", "rpc": "\(record.request.rpc.name)", "user": "\(record.identity.user)",
@@ -237,7 +237,7 @@ package final class PluginThread: Sendable {
         var batch: [Job] = []
         var receipts: [Receipt] = []
         var isStopping = false
-        var nextTick = monotonicNanoseconds() &+ Self.tickNanoseconds
+        var nextTick = Instant.now + Self.tickInterval
         while true {
             watchdog.beginWaiting()
             jobs.take(
@@ -286,7 +286,7 @@ package final class PluginThread: Sendable {
             }
             if isStopping {
                 watchdog.begin(.maintenance)
-                deliveries.finish(plugins, before: monotonicNanoseconds() &+ Self.finishNanoseconds) {
+                deliveries.finish(plugins, before: Instant.now + Self.finishTimeout) {
                     watchdog.begin(.maintenance)
                 }
                 saveTimes(isLast: true)
@@ -296,9 +296,9 @@ package final class PluginThread: Sendable {
             watchdog.begin(.events)
             deliveries.take(subscriber.take())
             let hasDelivered = deliveries.deliver(to: plugins)
-            let now = monotonicNanoseconds()
+            let now = Instant.now
             if now >= nextTick {
-                nextTick = now &+ Self.tickNanoseconds
+                nextTick = now + Self.tickInterval
                 watchdog.begin(.maintenance)
                 tick(plugins)
                 saveTimes()
@@ -307,13 +307,13 @@ package final class PluginThread: Sendable {
             }
             batch.removeAll(keepingCapacity: true)
             if taken > 0 || hasDelivered {
-                jobs.nap(until: min(now &+ Self.napNanoseconds, nextTick, deliveries.due))
+                jobs.nap(until: min(now + Self.napTime, nextTick, deliveries.due))
             }
         }
     }
 
     private func saveTimes(isLast: Bool = false) {
-        let now = Double(wallClockNanoseconds()) / 1e9
+        let now = timeSince1970().inSeconds
         // The watchdog notes the time once a second, but the file must not lag behind it.
         if let revision = node.trustedRevision { times.note(revision, now: now) }
         do throws(SinkError) {

@@ -4,6 +4,7 @@
 // report that itself. So it announces each step here, and other threads ask how long the step has taken.
 
 import Logging
+import MoonraftBase
 import MoonraftNode
 import Synchronization
 
@@ -18,40 +19,40 @@ package final class PluginWatchdog: Sendable {
         case maintenance = "syncing, rotating or saving files"
     }
 
-    /// The state of the plugin thread. All times are monotonic nanoseconds.
+    /// The state of the plugin thread.
     struct Progress {
         /// A member that is not ready may get no more requests, and only a request shows that a sink works again. So a
         /// failure counts for this long.
-        static let failureNanoseconds: UInt64 = 10_000_000_000
+        static let failureMemory: Duration = .seconds(10)
 
         /// Nil while the thread waits for work.
-        var running: (step: Step, since: UInt64)?
+        var running: (step: Step, since: Instant)?
         /// Why the last required record was not written; nil if it was.
-        var failure: (reason: String, time: UInt64)?
+        var failure: (reason: String, time: Instant)?
 
-        func busyNanoseconds(now: UInt64) -> UInt64 { running.map { now - min(now, $0.since) } ?? 0 }
+        func busyTime(now: Instant) -> Duration { running.map { now - $0.since } ?? .zero }
 
         /// The step that has taken `limit` or longer.
-        func stalledStep(limit: UInt64, now: UInt64) -> Step? {
-            busyNanoseconds(now: now) >= limit ? running?.step : nil
+        func stalledStep(limit: Duration, now: Instant) -> Step? {
+            busyTime(now: now) >= limit ? running?.step : nil
         }
 
-        func recentFailure(now: UInt64) -> String? {
-            failure.flatMap { now < $0.time + Self.failureNanoseconds ? $0.reason : nil }
+        func recentFailure(now: Instant) -> String? {
+            failure.flatMap { now < $0.time + Self.failureMemory ? $0.reason : nil }
         }
     }
 
     /// `plugins.audit-timeout`. A longer step is a stall.
-    package let timeoutNanoseconds: UInt64
+    package let timeout: Duration
     private let sinkDirectory: String
     private let logger: Logger
     private let progress = Mutex(Progress())
     private let stopRequests = Mailbox<Void>(capacity: 1)
     private let thread = Mutex<OwnedThread?>(nil)
-    private static let tickNanoseconds: UInt64 = 1_000_000_000
+    private static let tickInterval: Duration = .seconds(1)
 
     init(timeout: Duration, sinkDirectory: String, logger: Logger) {
-        timeoutNanoseconds = UInt64(timeout / .milliseconds(1)) * 1_000_000
+        self.timeout = timeout
         self.sinkDirectory = sinkDirectory
         self.logger = logger
     }
@@ -59,7 +60,7 @@ package final class PluginWatchdog: Sendable {
     // MARK: From the plugin thread
 
     package func begin(_ step: Step) {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         progress.withLock { $0.running = (step, now) }
     }
 
@@ -67,29 +68,29 @@ package final class PluginWatchdog: Sendable {
 
     /// - Parameter sinkFailure: why a sink did not take a required record; nil if the record was written.
     func noteRequiredRecord(sinkFailure: String?) {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         progress.withLock { $0.failure = sinkFailure.map { ($0, now) } }
     }
 
     // MARK: From any thread
 
     /// How long the current step has taken.
-    var busyNanoseconds: UInt64 { progress.withLock { $0 }.busyNanoseconds(now: monotonicNanoseconds()) }
+    var busyTime: Duration { progress.withLock { $0 }.busyTime(now: Instant.now) }
 
     private var stalledStep: Step? {
-        progress.withLock { $0 }.stalledStep(limit: timeoutNanoseconds, now: monotonicNanoseconds())
+        progress.withLock { $0 }.stalledStep(limit: timeout, now: Instant.now)
     }
 
     /// Describes the stall; nil if there is none.
     package var stall: String? {
         stalledStep.map {
-            "the plugin thread has been \($0.rawValue) for \(busyNanoseconds / 1_000_000_000) s; "
+            "the plugin thread has been \($0.rawValue) for \(busyTime.wholeSeconds) s; "
                 + "check the disk of \(sinkDirectory)"
         }
     }
 
     /// Why required audit records cannot be written; nil if they can.
-    package var auditProblem: String? { stall ?? progress.withLock { $0 }.recentFailure(now: monotonicNanoseconds()) }
+    package var auditProblem: String? { stall ?? progress.withLock { $0 }.recentFailure(now: Instant.now) }
 
     // MARK: The thread
 
@@ -100,7 +101,7 @@ package final class PluginWatchdog: Sendable {
         let handle = OwnedThread(name: "plugin-watchdog") { [self] in
             var wasStalled = false
             while true {
-                stopRequests.wait(until: monotonicNanoseconds() &+ Self.tickNanoseconds)
+                stopRequests.wait(until: Instant.now + Self.tickInterval)
                 guard stopRequests.isEmpty else { return }
                 tick()
                 let step = stalledStep

@@ -59,7 +59,7 @@ package final class PolicyEngine: Sendable {
         self.logger = logger
         self.node = node
         times = WriteTimes(directory: environment.sinkDirectory, clusterID: node.clusterID)
-        startID = String(wallClockNanoseconds() / 1_000_000, radix: 36)
+        startID = String(timeSince1970().wholeMilliseconds, radix: 36)
         thread = PluginThread(
             node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory, times: times,
             idPrefix: environment.idPrefix, startID: startID,
@@ -83,7 +83,7 @@ package final class PolicyEngine: Sendable {
         try worker.start(holder.current, node, times)
         // Request hooks depend on both, so a stalled disk must not stop them.
         thread.watchdog.start { [times, node, environment] in
-            if let revision = node.trustedRevision { times.note(revision, now: Double(wallClockNanoseconds()) / 1e9) }
+            if let revision = node.trustedRevision { times.note(revision, now: timeSince1970().inSeconds) }
             environment.rates.share()
         }
     }
@@ -250,14 +250,14 @@ package final class PolicyEngine: Sendable {
     // MARK: Metrics
 
     /// A scrape gets the earlier values of the `metrics_collect` hooks if the plugin thread takes longer than this.
-    private static let collectNanoseconds: UInt64 = 250_000_000
+    private static let collectTimeout: Duration = .milliseconds(250)
 
     /// Runs the `metrics_collect` hooks, then returns the metrics of the plugins and of their host as text.
     package func metricsText(on loop: any EventLoop) -> EventLoopFuture<String> {
         let collected = loop.makePromise(of: Void.self)
-        if thread.watchdog.busyNanoseconds < Self.collectNanoseconds, thread.collectMetrics({ collected.succeed() }) {
+        if thread.watchdog.busyTime < Self.collectTimeout, thread.collectMetrics({ collected.succeed() }) {
             // A promise ignores its second result.
-            let timer = loop.scheduleTask(in: .nanoseconds(Int64(Self.collectNanoseconds))) { collected.succeed() }
+            let timer = loop.scheduleTask(in: TimeAmount(Self.collectTimeout)) { collected.succeed() }
             collected.futureResult.whenComplete { _ in timer.cancel() }
         } else {
             collected.succeed()
@@ -265,7 +265,7 @@ package final class PolicyEngine: Sendable {
         return collected.futureResult.map { [self] in
             var statistics = thread.statistics
             statistics.isAuditFailing = auditProblem != nil
-            statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : Double(thread.watchdog.busyNanoseconds) / 1e9
+            statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : thread.watchdog.busyTime.inSeconds
             return PolicyMetrics.text(
                 holder.current, statistics, required: required.load(ordering: .relaxed),
                 evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed))
@@ -276,7 +276,7 @@ package final class PolicyEngine: Sendable {
 extension WriteTimes {
     /// When a revision was written, as ``PolicyStoreView`` reports it.
     package func written(_ revision: Int64) -> (after: Double?, before: Double) {
-        written(revision, now: Double(wallClockNanoseconds()) / 1e9)
+        written(revision, now: timeSince1970().inSeconds)
     }
 }
 

@@ -1,6 +1,7 @@
 // The decisions of plugins as they are made, for the console.
 
 import FoundationEssentials
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftWire
@@ -41,7 +42,7 @@ package final class RecentDecisions: Sendable {
 
     package func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
         guard isCollecting, !decisions.isEmpty else { return }
-        let time = Int64(clamping: wallClockNanoseconds() / 1_000_000)
+        let time = timeSince1970().wholeMilliseconds
         state.withLock { state in
             for decision in decisions {
                 let isAllowed = decision.verdict == .allow

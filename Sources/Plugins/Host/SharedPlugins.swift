@@ -36,11 +36,11 @@ package final class SharedPlugins: Sendable {
     /// Called with each set that is in use, on the thread of this object.
     private let changed: @Sendable (PluginSet) -> Void
 
-    private static let tickNanoseconds: UInt64 = 1_000_000_000
+    private static let tickInterval: Duration = .seconds(1)
     /// How long a stop waits for the check of a set.
-    private static let stopNanoseconds: UInt64 = 10_000_000_000
+    private static let stopTimeout: Duration = .seconds(10)
     /// The delay before a set that failed to load is retried. The cause may be external, such as a missing file.
-    private static let retryNanoseconds: UInt64 = 5_000_000_000
+    private static let retryInterval: Duration = .seconds(5)
 
     /// - Parameter changed: called with each new set that is in use.
     package init(
@@ -63,7 +63,7 @@ package final class SharedPlugins: Sendable {
             let work = handover.value
             var items: [Void] = []
             while true {
-                wakeUps.take(into: &items, deadline: monotonicNanoseconds() &+ Self.tickNanoseconds)
+                wakeUps.take(into: &items, deadline: Instant.now + Self.tickInterval)
                 items.removeAll()
                 if state.withLock({ $0.isStopping }) { return }
                 work.round()
@@ -76,16 +76,16 @@ package final class SharedPlugins: Sendable {
         state.withLock { $0.isStopping = true }
         wakeUps.post(())
         // The trial of a set opens files on the disk of the sinks, which may be stalled.
-        let deadline = monotonicNanoseconds() &+ Self.stopNanoseconds
-        thread.withLock { $0 }?.join(until: { monotonicNanoseconds() > deadline })
+        let deadline = Instant.now + Self.stopTimeout
+        thread.withLock { $0 }?.join(until: { Instant.now > deadline })
     }
 
     /// Waits until the active plugins are loaded. Returns false when they cannot be, or when that takes longer than
     /// `seconds`.
     package func waitUntilLoaded(seconds: Int) -> Bool {
-        let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
+        let deadline = Instant.now + .seconds(seconds)
         while (engine.holder.current.shared?.activation ?? 0) < engine.required.load(ordering: .acquiring) {
-            if monotonicNanoseconds() > deadline || state.withLock({ $0.problem }) != nil { return false }
+            if Instant.now > deadline || state.withLock({ $0.problem }) != nil { return false }
             usleep(1_000)
         }
         return true
@@ -135,7 +135,7 @@ package final class SharedPlugins: Sendable {
     private final class Work {
         private unowned let owner: SharedPlugins
         private var reported: UInt64
-        private var retry: (activation: UInt64, at: UInt64) = (0, 0)
+        private var retry: (activation: UInt64, at: Instant) = (0, .distantPast)
         /// This member's response to an activation: the reason for a rejection, or an empty string.
         private var response: (activation: UInt64, rejection: String)?
         /// Digests of packages whose tests have passed here.
@@ -162,7 +162,7 @@ package final class SharedPlugins: Sendable {
             let engine = owner.engine
             let own = engine.holder.current.shared?.activation ?? 0
             guard own != cluster.activation || failure != nil else { return }
-            let now = monotonicNanoseconds()
+            let now = Instant.now
             if cluster.activation == retry.activation, now < retry.at { return }
             do {
                 if let failure, problem == nil { throw PolicyError(description: failure) }
@@ -181,10 +181,10 @@ package final class SharedPlugins: Sendable {
                 _ = engine.required.compareExchange(
                     expected: .max, desired: cluster.activation, ordering: .acquiringAndReleasing)
                 engine.loadFailure.store(.none, ordering: .relaxed)
-                retry = (0, 0)
+                retry = (0, .distantPast)
                 owner.logger.info("plugins of the cluster loaded", metadata: ["set": "\(cluster.active)"])
             } catch {
-                retry = (cluster.activation, now &+ SharedPlugins.retryNanoseconds)
+                retry = (cluster.activation, now + SharedPlugins.retryInterval)
                 owner.state.withLock { $0.problem = "\(error)" }
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
                 engine.loadFailure.store(

@@ -1,5 +1,6 @@
 // Tokens issued by Authenticate. Like etcd's simple tokens, they are kept in memory and lost at a restart.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import Synchronization
@@ -7,9 +8,9 @@ import Synchronization
 /// The tokens in use. Shared by all loops.
 package final class TokenTable: Sendable {
     /// etcd's `auth-token-ttl`, refreshed on use.
-    private static let lifetimeNanoseconds: UInt64 = 300_000_000_000
+    private static let lifetime: Duration = .seconds(300)
 
-    private let entries = Mutex(ExpiringTokens<PluginIdentity>(lifetimeNanoseconds: lifetimeNanoseconds))
+    private let entries = Mutex(ExpiringTokens<PluginIdentity>(lifetime: lifetime))
 
     /// A simple token in etcd's format: 16 random letters, a dot and a number.
     package static func newToken(_ number: some BinaryInteger) -> String {
@@ -20,15 +21,15 @@ package final class TokenTable: Sendable {
     /// Issues a token that ends with the revision.
     package func issue(_ identity: PluginIdentity, revision: Int64) -> String {
         let token = Self.newToken(revision)
-        entries.withLock { $0.add(Array(token.utf8), identity, now: monotonicNanoseconds()) }
+        entries.withLock { $0.add(Array(token.utf8), identity, now: Instant.now) }
         return token
     }
 
     /// Returns the owner of a token and extends its lifetime.
     package func find(_ token: [UInt8]) -> PluginIdentity? {
         entries.withLock { entries in
-            let identity = entries.use(token, now: monotonicNanoseconds())
-            guard let expires = identity?.expires, expires <= Double(wallClockNanoseconds()) / 1e9 else {
+            let identity = entries.use(token, now: Instant.now)
+            guard let expires = identity?.expires, expires <= timeSince1970().inSeconds else {
                 return identity
             }
             entries.remove(token)

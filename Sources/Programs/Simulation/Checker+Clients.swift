@@ -1,5 +1,6 @@
 // Compares the responses to clients with what really happened.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -228,7 +229,7 @@ extension Checker {
     // MARK: Watchers
 
     /// Checks that a member publishes revisions without gaps. `last` is the previous one.
-    func published(_ batch: EventBatch, after last: Int64, by member: NodeID) {
+    func published(_ batch: EventBatch, after last: Int64, by member: MemberID) {
         require(
             batch.revision == last + 1,
             "member \(member) publishes revision \(batch.revision) after \(last)")

@@ -3,6 +3,7 @@
 //
 // This file checks consensus; Checker+Clients.swift checks the responses to clients.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -14,8 +15,8 @@ final class Checker {
     var now: Nanoseconds = 0
 
     // Consensus.
-    private var leaders: [Term: NodeID] = [:]
-    private var votes: [VoteKey: NodeID] = [:]
+    private var leaders: [Term: MemberID] = [:]
+    private var votes: [VoteKey: MemberID] = [:]
     private var known: [Position: Known] = [:]
     /// The committed entries from `firstCommitted` on. None of them may ever change.
     private var committed: [Committed] = []
@@ -53,7 +54,7 @@ final class Checker {
     var operationsAnswered = 0
 
     struct VoteKey: Hashable {
-        var voter: NodeID
+        var voter: MemberID
         var term: Term
     }
 
@@ -77,7 +78,7 @@ final class Checker {
 
     private struct StateDigest {
         var hash: UInt32
-        var member: NodeID
+        var member: MemberID
     }
 
     func fail(_ what: @autoclosure () -> String) {
@@ -95,8 +96,8 @@ final class Checker {
     ///
     /// - Parameter memberships: the memberships in effect around the election. The votes must be a majority of one of
     ///   them.
-    func becameLeader(_ member: NodeID, term: Term, log: LogMirror, memberships: [ConfState] = []) {
-        func isElected(_ voters: [NodeID]) -> Bool {
+    func becameLeader(_ member: MemberID, term: Term, log: LogMirror, memberships: [ConfState] = []) {
+        func isElected(_ voters: [MemberID]) -> Bool {
             voters.isEmpty
                 || voters.count { $0 == member || votes[VoteKey(voter: $0, term: term)] == member } > voters.count / 2
         }
@@ -130,7 +131,7 @@ final class Checker {
                 log.durableTerm >= term,
                 "member \(message.from) sends \(what) of term \(term), but term \(log.durableTerm) is durable")
         }
-        func durable(vote: NodeID, _ what: String) {
+        func durable(vote: MemberID, _ what: String) {
             require(
                 log.durableTerm > message.term || log.durableVote == vote,
                 "member \(message.from) sends \(what) in term \(message.term) to \(message.to), but its durable "
@@ -169,7 +170,7 @@ final class Checker {
     // MARK: The log
 
     /// Checks log matching (thesis 3.6): an index and a term identify one entry and the whole log before it.
-    func handedOut(_ batch: PersistBatch, by member: NodeID, log: LogMirror) {
+    func handedOut(_ batch: PersistBatch, by member: MemberID, log: LogMirror) {
         var previous = batch.entries.first.map { log.term(at: $0.index - 1) ?? 0 } ?? 0
         for entry in batch.entries {
             let position = Position(index: entry.index, term: entry.term)
@@ -198,7 +199,7 @@ final class Checker {
     /// - Parameter mayExtend: whether the member is the leader, or was when the turn began. Other members learn commits
     ///   from a leader.
     func committed(
-        through index: LogIndex, after before: LogIndex, by member: NodeID, log: LogMirror,
+        through index: LogIndex, after before: LogIndex, by member: MemberID, log: LogMirror,
         mayExtend: Bool = true
     ) {
         require(index >= before, "member \(member) moves its commit index back from \(before) to \(index)")
@@ -242,10 +243,10 @@ final class Checker {
 
     /// Checks an entry that its own leader counts as committed: a majority must have it durably.
     func counted(
-        index: LogIndex, term: Term, leader: NodeID, memberships: [ConfState],
-        holds: (NodeID) -> Bool
+        index: LogIndex, term: Term, leader: MemberID, memberships: [ConfState],
+        holds: (MemberID) -> Bool
     ) {
-        func isMajority(_ voters: [NodeID]) -> Bool {
+        func isMajority(_ voters: [MemberID]) -> Bool {
             voters.isEmpty || voters.count(where: holds) > voters.count / 2
         }
         let isHeld = memberships.contains {
@@ -260,7 +261,7 @@ final class Checker {
     // MARK: Applying
 
     /// Checks that the same entry gives the same response on every member and after every restart.
-    func applied(_ entry: AppliedEntry, by member: NodeID) {
+    func applied(_ entry: AppliedEntry, by member: MemberID) {
         require(
             isCommitted(index: entry.index, term: entry.term),
             "member \(member) applies entry \(entry.index) of term \(entry.term), which is not committed")
@@ -282,7 +283,7 @@ final class Checker {
     }
 
     /// Checks that a command is applied exactly when its user has permission at this position in the log.
-    private func check(_ entry: AppliedEntry, _ expectation: AuthModel.Expectation, of member: NodeID) {
+    private func check(_ entry: AppliedEntry, _ expectation: AuthModel.Expectation, of member: MemberID) {
         let error = entry.result.error
         let isDenied = error == .permissionDenied || error == .userNameEmpty
         let isAsExpected =
@@ -351,7 +352,7 @@ final class Checker {
     func place(of operation: UInt64) -> LogIndex? { placed[operation] }
 
     /// Checks that Raft and the member list for clients contain the same members.
-    func membership(_ conf: ConfState, listed: [Member], by member: NodeID) {
+    func membership(_ conf: ConfState, listed: [Member], by member: MemberID) {
         if conf.isJoint { return }
         let voters = listed.filter { !$0.isLearner }.map(\.id)
         let learners = listed.filter(\.isLearner).map(\.id)
@@ -362,7 +363,7 @@ final class Checker {
     }
 
     /// Checks that members that have applied the same entries have the same state.
-    func stateHash(_ hash: UInt32, at index: LogIndex, of member: NodeID) {
+    func stateHash(_ hash: UInt32, at index: LogIndex, of member: MemberID) {
         stateHashesCompared += 1
         if let other = stateHashes[index] {
             require(
@@ -378,7 +379,7 @@ final class Checker {
 
 extension Checker {
     /// Checks a restarted member: everything that was synced must still be there. Returns what is missing.
-    func loss(of member: NodeID, old: LogMirror, new: LogMirror) -> String? {
+    func loss(of member: MemberID, old: LogMirror, new: LogMirror) -> String? {
         if new.durableTerm < old.durableTerm {
             return "member \(member) comes back in term \(new.durableTerm), durable was \(old.durableTerm)"
         }
@@ -398,7 +399,7 @@ extension Checker {
     }
 
     /// Checks that the backend never has a later state than the durable log.
-    func backendCommits(index: LogIndex, term: Term, log: LogMirror, by member: NodeID) {
+    func backendCommits(index: LogIndex, term: Term, log: LogMirror, by member: MemberID) {
         require(
             log.durableLast >= index,
             "member \(member) commits entry \(index) to its backend, its log is durable to \(log.durableLast)")

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// Faults that are started one at a time. The knobs control loss, delay, duplication and slow disks.
@@ -33,14 +34,14 @@ enum FaultKind: CaseIterable {
 
 /// The end of a fault.
 enum FaultEnd {
-    case restart(NodeID)
-    case resume(NodeID, run: Int)
+    case restart(MemberID)
+    case resume(MemberID, run: Int)
     case heal([(from: Address, to: Address)])
     case transfersWork
     /// The scrub reads a member's database.
-    case scrub(NodeID)
+    case scrub(MemberID)
     /// The second step of `damageLastWrite`.
-    case damageLastWrite(of: NodeID, leader: NodeID)
+    case damageLastWrite(of: MemberID, leader: MemberID)
     /// A member crashes again before its log is repaired.
-    case crashAgain(NodeID)
+    case crashAgain(MemberID)
 }

@@ -140,7 +140,7 @@ extension Simulation {
     private func commitWithBareMajority() {
         guard mayLoseData, let leader, let voters = leader.process?.replica.raft.confState.voters else { return }
         let followers = voters.filter { $0 != leader.id }.shuffled(using: &faultRandom)
-        cut(followers.dropFirst(voters.count / 2).map { (leader.id, $0) })
+        cut(followers.dropFirst(voters.count / 2).map { (leader.address, address(of: $0)) })
         schedule(
             .endFault(.damageLastWrite(of: followers[0], leader: leader.id)),
             after: faultRandom.within(millisecond...knobs.electionTimeout / 2))

@@ -1,6 +1,7 @@
 // The handshake on a new connection. The checks are those of Peering/PeerAdmission.swift, AcceptedConnection.swift and
 // PeerLink.swift.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -18,7 +19,7 @@ extension Simulation {
     }
 
     /// Sends a Hello to whichever process listens at the address of member `to`.
-    func dial(from: NodeID, run: Int, to: NodeID) {
+    func dial(from: MemberID, run: Int, to: MemberID) {
         guard let (dialler, own) = process(from, run), let link = own.link(to: to), link.run == nil,
             let (acceptor, process) = listener(at: address(of: to)), canTalk(dialler.address, acceptor.address)
         else { return }
@@ -46,7 +47,7 @@ extension Simulation {
 
     /// Passes a rejection to the dialler.
     private func refuse(
-        _ refusal: Refusal, _ peer: PeerRun, target: NodeID, by acceptor: SimulatedMember, _ process: MemberProcess
+        _ refusal: Refusal, _ peer: PeerRun, target: MemberID, by acceptor: SimulatedMember, _ process: MemberProcess
     ) {
         guard let (dialler, own) = self.process(peer.id, peer.run) else { return }
         var hello = hello(of: acceptor, process)

@@ -1,6 +1,7 @@
 // The connections between processes, as in Sources/Transport/Peering. Each process dials the address of every member that
 // it knows and sends a Hello. Its messages are accepted once the other replica has admitted it.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -23,7 +24,7 @@ extension Simulation {
         for id in ids { addLink(to: id, member, process) }
     }
 
-    func addLink(to peer: NodeID, _ member: SimulatedMember, _ process: MemberProcess) {
+    func addLink(to peer: MemberID, _ member: SimulatedMember, _ process: MemberProcess) {
         guard process.link(to: peer) == nil else { return }
         process.links.append(SimulatedLink(peer: peer))
         post(.unreachable(peer), to: member)
@@ -38,7 +39,7 @@ extension Simulation {
     }
 
     /// Notices broken connections and dials again, as long as the process runs.
-    func checkLinks(_ id: NodeID, _ run: Int) {
+    func checkLinks(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         schedule(.checkLinks(id, run: run), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
         for link in process.links where member.process === process && !process.isPaused {
@@ -77,7 +78,7 @@ extension Simulation {
     // MARK: Addresses
 
     /// A member that has never started is expected at the address in its id.
-    func address(of id: NodeID) -> Address { member(id)?.address ?? id % Self.restoredIDs }
+    func address(of id: MemberID) -> Address { member(id)?.address ?? id.rawValue % Self.restoredIDs }
 
     /// The member whose process listens at an address.
     func listener(at address: Address) -> (SimulatedMember, MemberProcess)? {

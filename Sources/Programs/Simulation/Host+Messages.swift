@@ -41,7 +41,7 @@ extension Simulation {
             }
             return
         }
-        trace.note(now, 5, message.from, message.to)
+        trace.note(now, 5, message.from.rawValue, message.to.rawValue)
         guard let process = member.process, !process.rejectedPeers.contains(message.from),
             process.admitted.contains(PeerRun(id: message.from, run: run))
         else { return }
@@ -91,7 +91,7 @@ extension Simulation {
         if !member.snapshots.contains(where: { $0.metadata == transfer.file.metadata }) {
             member.snapshots.append(transfer.file)
         }
-        trace.note(now, 7, transfer.to, transfer.file.metadata.index)
+        trace.note(now, 7, transfer.to.rawValue, transfer.file.metadata.index)
         post(.snapshotArrived(transfer.message), to: member)
         snapshotEnds(transfer, true)
     }

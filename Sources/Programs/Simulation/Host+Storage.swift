@@ -1,6 +1,7 @@
 // A member's log and backend. The node runs them on separate threads; here they are jobs that take time and can be
 // interrupted at any point.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -11,7 +12,7 @@ extension Simulation {
     // MARK: The log
 
     func handOut(_ batch: PersistBatch, _ member: SimulatedMember, _ process: MemberProcess) {
-        trace.note(now, 6, member.id, batch.sequence, UInt64(batch.entries.count))
+        trace.note(now, 6, member.id.rawValue, batch.sequence, UInt64(batch.entries.count))
         if now < member.stalledUntil, process.stalledSince == nil { process.stalledSince = now }
         if let snapshot = batch.snapshot {
             strict?.require(
@@ -44,7 +45,7 @@ extension Simulation {
             after: hostRandom.within(isSlow ? knobs.slowSyncTime : knobs.syncTime))
     }
 
-    func logDone(_ id: NodeID, _ run: Int) {
+    func logDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         if now < member.stalledUntil { return queue.schedule(.logDone(id, run: run), at: member.stalledUntil) }
         let jobs = Array(process.logQueue.prefix(process.logJobsUnderWay))
@@ -105,7 +106,7 @@ extension Simulation {
         schedule(.backendDone(member.id, run: member.run), after: hostRandom.within(knobs.commitTime))
     }
 
-    func backendDone(_ id: NodeID, _ run: Int) {
+    func backendDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run), !process.backendQueue.isEmpty else { return }
         process.isBackendBusy = false
         let job = process.backendQueue.removeFirst()

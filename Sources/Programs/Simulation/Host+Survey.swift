@@ -1,5 +1,6 @@
 // A member asks the peers that its settings name, as Sources/Programs/moonraft/PeerSurvey.swift does.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 
@@ -11,13 +12,13 @@ extension Simulation {
         schedule(.survey(member.id, run: member.run), after: Self.surveyInterval)
         guard process.replica.isSoleVoter else { return }
         for hello in survey(member, process, includesSpares: true) {
-            process.replica.handle(.receivedHello(hello), now: clock(process))
+            process.replica.handle(.receivedHello(hello), now: Instant(nanoseconds: clock(process)))
         }
         process.replica.campaign()
     }
 
     /// Asks again while a member has conceded, and while it is alone although it wants others.
-    func repeatSurvey(_ id: NodeID, _ run: Int) {
+    func repeatSurvey(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         schedule(.survey(id, run: run), after: Self.surveyInterval)
         let hasConceded = process.replica.serving == .otherHistory

@@ -1,5 +1,6 @@
 // A turn feeds the replica and carries out its effects, as the node does with threads and files.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -21,7 +22,7 @@ extension Simulation {
         schedule(.turn(member.id, run: member.run), after: hostRandom.within(knobs.turnDelay))
     }
 
-    func wake(_ id: NodeID, _ run: Int) {
+    func wake(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run), process.scheduledWake <= now else { return }
         process.scheduledWake = .max
         scheduleTurn(member, process)
@@ -30,7 +31,7 @@ extension Simulation {
     func clock(_ process: MemberProcess) -> Nanoseconds { now + process.clockOffset }
 
     /// Runs one turn of the replica.
-    func turn(_ id: NodeID, _ run: Int) {
+    func turn(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         process.isTurnScheduled = false
         if process.isPaused { return }
@@ -38,21 +39,22 @@ extension Simulation {
         let inputs = process.mailbox
         process.mailbox.removeAll(keepingCapacity: true)
         let time = clock(process)
-        for input in inputs { replica.handle(input, now: time) }
-        if time >= replica.nextWake { replica.tick(now: time) }
+        for input in inputs { replica.handle(input, now: Instant(nanoseconds: time)) }
+        if time >= replica.nextWake.nanoseconds { replica.tick(now: Instant(nanoseconds: time)) }
         var rounds = 0
         while replica.hasEffects, member.process === process {
-            carryOut(replica.takeEffects(now: time), member, process)
+            carryOut(replica.takeEffects(now: Instant(nanoseconds: time)), member, process)
             if checker.failure != nil { return }
             rounds += 1
             if rounds > Self.maxRoundsOfTurn {
-                return checker.fail("member \(id) finds no end in one turn: \(replica.takeEffects(now: time))")
+                return checker.fail(
+                    "member \(id) finds no end in one turn: \(replica.takeEffects(now: Instant(nanoseconds: time)))")
             }
         }
         guard member.process === process else { return }
         process.hasConceded = mistake != nil && replica.serving == .otherHistory
         checkStall(of: member, process)
-        let wake = max(replica.nextWake, time) - process.clockOffset
+        let wake = max(replica.nextWake.nanoseconds, time) - process.clockOffset
         if wake < process.scheduledWake || process.scheduledWake <= now {
             process.scheduledWake = wake
             queue.schedule(.wake(id, run: run), at: wake)
@@ -84,7 +86,7 @@ extension Simulation {
         if let revision = effects.restoredRevision { restored(revision, member, process) }
         for applied in effects.applied {
             strict?.applied(applied, by: member.id)
-            trace.note(now, 3, member.id, applied.index, applied.term)
+            trace.note(now, 3, member.id.rawValue, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }
         }
         for pending in effects.responses {
@@ -115,7 +117,7 @@ extension Simulation {
     private func observe(_ effects: Effects, _ member: SimulatedMember, _ process: MemberProcess) {
         let replica = process.replica
         if let soft = effects.softState {
-            trace.note(now, 4, member.id, soft.term, UInt64(soft.role.rawValue))
+            trace.note(now, 4, member.id.rawValue, soft.term, UInt64(soft.role.rawValue))
             trace.write(now, "m\(member.id) \(soft.role) in term \(soft.term), leader \(soft.leader ?? 0)")
             if soft.role == .leader {
                 strict?.becameLeader(
@@ -162,7 +164,7 @@ extension Simulation {
             "member \(member.id) has applied \(replica.machine.appliedIndex), committed is \(replica.commitIndex)")
     }
 
-    private func holds(_ id: NodeID, index: LogIndex, term: Term) -> Bool {
+    private func holds(_ id: MemberID, index: LogIndex, term: Term) -> Bool {
         guard let member = member(id) else { return false }
         return [member.mirror, member.lostLog, member.logBeforeDamage].contains { log in
             guard let log, log.durableLast >= index else { return false }

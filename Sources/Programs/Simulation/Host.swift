@@ -1,5 +1,6 @@
 // Starts and stops a member's process.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -32,7 +33,7 @@ extension Simulation {
             checkRecovered(member, process)
             member.process = process
             if recovered.tornTail != nil { marks.add(.tornWriteCut) }
-            trace.note(now, 1, member.id, process.replica.lastIndex)
+            trace.note(now, 1, member.id.rawValue, process.replica.lastIndex)
             trace.write(
                 now,
                 "m\(member.id) starts: applied \(machine.appliedIndex), log to "
@@ -117,21 +118,21 @@ extension Simulation {
         let wal = walConfiguration
         raft.maxEntryBytes = wal.maxEntryBytes
         var replica = ReplicaConfiguration()
-        replica.tickMilliseconds = knobs.tick / millisecond
+        replica.tickInterval = .nanoseconds(knobs.tick)
         replica.electionTicks = knobs.electionTicks
-        replica.backendIntervalMilliseconds = knobs.backendInterval / millisecond
+        replica.backendInterval = .nanoseconds(knobs.backendInterval)
         replica.backendBatchRecords = knobs.backendBatchRecords
-        replica.requestTimeoutMilliseconds = knobs.requestTimeout / millisecond
+        replica.requestTimeout = .nanoseconds(knobs.requestTimeout)
         replica.compactionBatch = knobs.compactionBatch
         replica.snapshotCount = knobs.snapshotCount
         replica.catchUpEntries = UInt64(knobs.catchUpEntries)
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
-        replica.historyComparisonNanoseconds = knobs.historyComparison
-        replica.wallClockOffsetMicroseconds = wallClockMicroseconds - now / microsecond
+        replica.historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
+        replica.wallClockOffset = .microseconds(wallClockMicroseconds - now / microsecond)
         replica.clusterVersion = "3.6.0"
-        replica.activationTimeoutMilliseconds = 3_000
+        replica.activationTimeout = .seconds(3)
         // Longer than any fault, so members that know more are always heard in time.
-        replica.joinWaitMilliseconds = 40_000
+        replica.joinWait = .seconds(40)
         if release == .held { replica.maxFeatureLevel = .oldest }
         replica.wantedMembers = pod(of: member)?.wanted
         var options = RecoveryOptions(
@@ -139,7 +140,7 @@ extension Simulation {
             clusterID: member.clusterID,
             memberID: member.id, member: settings(of: member), walDirectory: Self.walDirectory, raft: raft,
             salt: hostRandom.next(),
-            randomSeed: hostRandom.next(), run: hostRandom.next(), now: now)
+            randomSeed: hostRandom.next(), run: hostRandom.next(), now: Instant(nanoseconds: now))
         options.wal = wal
         options.replica = replica
         return options
@@ -179,7 +180,7 @@ extension Simulation {
             cutWrites(member, process)
             trace.write(now, "m\(member.id) ends, power \(losesPower ? "lost" : "kept")")
         }
-        trace.note(now, 2, member.id, losesPower ? 1 : 0)
+        trace.note(now, 2, member.id.rawValue, losesPower ? 1 : 0)
         member.process = nil
         member.disk.crash(
             losesPower: losesPower, keepPerMille: knobs.keptSectorsPerMille, random: &hostRandom)

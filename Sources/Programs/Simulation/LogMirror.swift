@@ -1,5 +1,6 @@
 // The log that a member should have, built from what its replica handed out for writing.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The entries of one member, written or being written, and how far they are durable.
@@ -16,7 +17,7 @@ struct LogMirror {
 
     // The state that was durable after the last completed sync.
     var durableTerm: Term = 0
-    var durableVote: NodeID = 0
+    var durableVote: MemberID = 0
     var durableLast: LogIndex
 
     init(snapshotIndex: LogIndex, snapshotTerm: Term, entries: [Entry] = []) {

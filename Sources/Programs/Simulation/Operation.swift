@@ -3,6 +3,7 @@
 // Every command ends with an unknown protobuf field (number 1000, fixed64) that contains the operation's number.
 // The state machine ignores it, and the checker uses it to find duplicates in the log.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -28,7 +29,7 @@ struct Operation {
         case read(key: [UInt8]?, isSerializable: Bool, revision: Int64)
         case members
         case change([MembershipChange])
-        case transfer(to: NodeID)
+        case transfer(to: MemberID)
     }
 
     var number: UInt64
@@ -36,7 +37,7 @@ struct Operation {
     var client: Int?
     var kind: Kind
     /// The member that received the request.
-    var member: NodeID
+    var member: MemberID
     /// When the request was made, in simulated time.
     var invoked: Nanoseconds
     /// The highest revision that any client had seen before.

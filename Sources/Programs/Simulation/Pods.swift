@@ -1,6 +1,7 @@
 // Runs with managed membership. No operator changes the members. The wanted size changes and reaches each pod late,
 // volumes are lost, and pods without a member ask the others as Sources/Programs/moonraft/WaitingMember.swift does.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -45,8 +46,8 @@ extension Simulation {
         }
     }
 
-    private func newID() -> NodeID {
-        defer { nextMember += 1 }
+    private func newID() -> MemberID {
+        defer { nextMember = nextMember.advanced(by: 1) }
         return nextMember
     }
 

@@ -2,6 +2,7 @@
 // are no faults, and the cluster must settle: one leader, equal members, no leases left, and new writes accepted.
 // The second phase finds what the first cannot: a cluster that is safe only because it makes no progress.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -121,14 +122,14 @@ extension Simulation {
             $0.replica.machine.appliedIndex < $1.replica.machine.appliedIndex
         }
         guard let conf = newest?.replica.raft.confState, !conf.voters.isEmpty else { return false }
-        func isQuorum(_ voters: [NodeID]) -> Bool {
+        func isQuorum(_ voters: [MemberID]) -> Bool {
             voters.isEmpty || voters.count(where: canVote) > voters.count / 2
         }
         return isQuorum(conf.voters) && isQuorum(conf.votersOutgoing)
     }
 
     /// A member with an incomplete log must not vote while a voter that may have the only copy is gone.
-    private func canVote(_ id: NodeID) -> Bool {
+    private func canVote(_ id: MemberID) -> Bool {
         guard let voter = member(id), voter.fate == .alive else { return false }
         // A new member that no other has met waits for all initial members, also for one that is lost.
         let isKnown = members.contains { $0.process?.replica.peerInfo.incarnations[id] != nil }

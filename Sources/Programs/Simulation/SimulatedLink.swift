@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// A machine. One process at a time listens there, and the network connects addresses. They count from 1.
@@ -5,7 +6,7 @@ typealias Address = UInt64
 
 /// The connection that a process dials to a peer and uses for its own messages.
 final class SimulatedLink {
-    let peer: NodeID
+    let peer: MemberID
     /// The peer's process that has admitted the connection; nil while it is closed.
     var run: Int?
     /// When the peer last responded to a ping.
@@ -13,5 +14,5 @@ final class SimulatedLink {
     /// Whether the dialler's Hello has changed since it was last sent.
     var owesHello = false
 
-    init(peer: NodeID) { self.peer = peer }
+    init(peer: MemberID) { self.peer = peer }
 }

@@ -2,6 +2,7 @@
 // runs. This file holds only data; Host.swift and Host+Turns.swift contain the behaviour.
 
 import DequeModule
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -31,7 +32,7 @@ struct SimulatedSnapshot {
 
 /// Identifies one process of a member.
 struct PeerRun: Hashable {
-    var id: NodeID
+    var id: MemberID
     var run: Int
 }
 
@@ -52,7 +53,7 @@ final class MemberProcess {
     var isPaused = false
 
     /// Members whose connections the transport rejects.
-    var rejectedPeers: [NodeID] = []
+    var rejectedPeers: [MemberID] = []
     /// Members to which it connects and whose connections it accepts.
     var links: [SimulatedLink] = []
     /// Hello messages that this replica has not decided on yet, by number.
@@ -81,7 +82,7 @@ final class MemberProcess {
     /// Whether it is an old sole voter that has reached a member of its grown cluster at its start.
     var isOutgrown = false
     /// The last append that contradicted a committed entry.
-    var contradiction: (leader: NodeID, term: Term, index: LogIndex)?
+    var contradiction: (leader: MemberID, term: Term, index: LogIndex)?
     /// Since when a batch has been waiting for a stalled disk.
     var stalledSince: Nanoseconds?
 
@@ -99,7 +100,7 @@ final class MemberProcess {
 
     var clusterID: UInt64 { wal.metadata.clusterID }
 
-    func link(to peer: NodeID) -> SimulatedLink? { links.first { $0.peer == peer } }
+    func link(to peer: MemberID) -> SimulatedLink? { links.first { $0.peer == peer } }
 }
 
 /// A member of the simulated cluster.
@@ -112,7 +113,7 @@ final class SimulatedMember {
         case removed
     }
 
-    let id: NodeID
+    let id: MemberID
     let address: Address
     var clusterID: UInt64 = 1
     /// The members in its configuration at the first start; empty for a joining member.
@@ -146,9 +147,9 @@ final class SimulatedMember {
     /// The log that it had durably before. Its acknowledgements may still be in flight, and they count.
     private(set) var lostLog: LogMirror?
 
-    init(id: NodeID, initialMembers: [Member], isLearner: Bool = false, address: Address? = nil) {
+    init(id: MemberID, initialMembers: [Member], isLearner: Bool = false, address: Address? = nil) {
         self.id = id
-        self.address = address ?? id
+        self.address = address ?? id.rawValue
         self.initialMembers = initialMembers
         self.isLearner = isLearner
     }

@@ -4,6 +4,7 @@
 // therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Pods
 // (managed membership), Mistakes (of the operator), Rules (what holds after them), Run (the two phases and the result).
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -11,19 +12,19 @@ import MoonraftStateMachine
 /// The events of the simulation.
 enum SimulationEvent {
     /// A member's replica handles its mailbox.
-    case turn(NodeID, run: Int)
+    case turn(MemberID, run: Int)
     /// The time at which a replica asked to be woken.
-    case wake(NodeID, run: Int)
+    case wake(MemberID, run: Int)
     /// `run` identifies the sender's process.
     case deliver(PeerMessage, run: Int)
     /// A process tries to connect to another member.
-    case dial(from: NodeID, run: Int, to: NodeID)
+    case dial(from: MemberID, run: Int, to: MemberID)
     /// A process looks after its connections.
-    case checkLinks(NodeID, run: Int)
+    case checkLinks(MemberID, run: Int)
     /// A process may ask the peers that its settings name.
-    case survey(NodeID, run: Int)
-    case logDone(NodeID, run: Int)
-    case backendDone(NodeID, run: Int)
+    case survey(MemberID, run: Int)
+    case logDone(MemberID, run: Int)
+    case backendDone(MemberID, run: Int)
     case snapshotArrives(SnapshotTransfer)
     case snapshotEnds(SnapshotTransfer, succeeded: Bool)
     /// A client makes its next request.
@@ -32,7 +33,7 @@ enum SimulationEvent {
     case operatorTurn
     /// With managed membership: a pod reads its configuration, or asks to join.
     case podTurn(SimulatedPod)
-    case joinRequest(JoinRequest, to: NodeID)
+    case joinRequest(JoinRequest, to: MemberID)
     case resize
     case administratorTurn
     /// The operator pushes or activates plugins.
@@ -48,9 +49,9 @@ enum SimulationEvent {
 
 /// A snapshot transfer in progress.
 struct SnapshotTransfer {
-    var from: NodeID
+    var from: MemberID
     var fromRun: Int
-    var to: NodeID
+    var to: MemberID
     var message: Message
     var file: SimulatedSnapshot
 }
@@ -105,7 +106,7 @@ package final class Simulation {
     var issued = 0
     var nextLease: Int64 = 1
     var liveLeases: [Int64] = []
-    var nextMember: NodeID = 1
+    var nextMember: MemberID = 1
     var nextHandshake: UInt64 = 1
     /// Whether the operator has requested a membership change that is not complete.
     var isChangingMembership = false
@@ -146,10 +147,10 @@ package final class Simulation {
             pods = (0..<SimulatedPod.count).map { SimulatedPod(index: $0, size: wantedSize) }
             return
         }
-        let ids = (1...NodeID(size)).map { $0 }
+        let ids = (1...MemberID(UInt64(size))).map { $0 }
         let initialMembers = ids.map { Self.describe($0) }
         members = ids.map { SimulatedMember(id: $0, initialMembers: initialMembers) }
-        nextMember = NodeID(size) + 1
+        nextMember = MemberID(UInt64(size + 1))
     }
 
     /// One line for the trace and for a failing seed.
@@ -160,15 +161,15 @@ package final class Simulation {
 
     func url(of address: Address) -> String { pods.isEmpty ? "http://m\(address)" : "http://p\(address - 1)" }
 
-    static func describe(_ id: NodeID, isLearner: Bool = false) -> Member {
+    static func describe(_ id: MemberID, isLearner: Bool = false) -> Member {
         Member(
             id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: isLearner)
     }
 
-    func member(_ id: NodeID) -> SimulatedMember? { members.first { $0.id == id } }
+    func member(_ id: MemberID) -> SimulatedMember? { members.first { $0.id == id } }
 
     /// The member's process, if `run` is still running.
-    func process(_ id: NodeID, _ run: Int) -> (SimulatedMember, MemberProcess)? {
+    func process(_ id: MemberID, _ run: Int) -> (SimulatedMember, MemberProcess)? {
         guard let member = member(id), member.run == run, let process = member.process else { return nil }
         return (member, process)
     }

@@ -1,6 +1,7 @@
 // The clients and the operator. Each makes one request at a time, to any member, and stops waiting after a while
 // without knowing the outcome.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -36,7 +37,7 @@ extension Simulation {
             number: number, client: client, kind: kind, member: member.id, invoked: now,
             floor: checker.acknowledgedRevision, committedIndex: checker.committedIndex,
             committedTerm: checker.committedTerm, promisedUntil: promise(of: kind))
-        trace.note(now, 8, number, member.id)
+        trace.note(now, 8, number, member.id.rawValue)
         trace.write(now, "c\(client ?? -1) #\(number) \(kind.name) -> m\(member.id) floor \(operation.floor)")
         active[number] = operation
         schedule(.clientTimeout(number), after: knobs.clientTimeout)
@@ -113,7 +114,7 @@ extension Simulation {
     }
 
     /// Ends the requests to a process that has ended. The connection breaks, and the outcome is unknown.
-    func abandonOperations(of member: NodeID) {
+    func abandonOperations(of member: MemberID) {
         for number in active.keys.sorted() {
             guard let operation = active[number], operation.member == member else { continue }
             active[number] = nil
@@ -257,7 +258,7 @@ extension Simulation {
     /// A new member. Its process starts at once and waits until it has been added.
     func newMember(isLearner: Bool) -> Member {
         let member = SimulatedMember(id: nextMember, initialMembers: [], isLearner: isLearner)
-        nextMember += 1
+        nextMember = nextMember.advanced(by: 1)
         members.append(member)
         start(member)
         return Self.describe(member.id, isLearner: isLearner)

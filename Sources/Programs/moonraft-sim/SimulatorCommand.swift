@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import Glibc
+import MoonraftBase
 import MoonraftSimulation
 
 @main
@@ -86,7 +87,7 @@ struct SimulatorCommand: ParsableCommand {
             events += result.events
             if verbose || trace {
                 print(
-                    "seed \(seed): digest \(String(result.digest, radix: 16)), \(result.simulatedSeconds) s simulated, "
+                    "seed \(seed): digest \(result.digest.hexadecimal), \(result.simulatedSeconds) s simulated, "
                         + "\(result.operations) operations, \(result.answered) answered, \(result.writes) writes, \(result.denied) denied, "
                         + "\(result.reads) reads, \(result.faults) faults, \(result.snapshots) snapshots, \(result.repairs) repairs, "
                         + "\(result.compared) states compared, \(result.events) events")

@@ -1,11 +1,12 @@
 import Logging
+import MoonraftBase
 import MoonraftNode
 import MoonraftSettings
 import MoonraftTOML
 
 /// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
 struct ConfigurationWatch {
-    private static let intervalNanoseconds: UInt64 = 1_000_000_000
+    private static let interval: Duration = .seconds(1)
 
     /// The last configuration that passed all checks.
     private(set) var loaded: LoadedConfiguration
@@ -13,7 +14,7 @@ struct ConfigurationWatch {
     private let logger: Logger
     /// The text at the last check; nil before the first.
     private var text: String?
-    private var checkedAt: UInt64 = 0
+    private var checkedAt: Instant = .distantPast
 
     init(_ loaded: LoadedConfiguration, flags: CommandLineFlags, logger: Logger) {
         self.loaded = loaded
@@ -26,9 +27,9 @@ struct ConfigurationWatch {
     /// - Parameter isMember: a member accepts only another size. A file that is half written could name other members.
     /// - Returns: whether `loaded` has changed.
     mutating func update(isMember: Bool) -> Bool {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         let old = loaded.configuration
-        guard old.cluster.isManaged, let file = loaded.file, now &- checkedAt >= Self.intervalNanoseconds else {
+        guard old.cluster.isManaged, let file = loaded.file, now - checkedAt >= Self.interval else {
             return false
         }
         checkedAt = now

@@ -1,5 +1,6 @@
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
@@ -81,9 +82,9 @@ struct ForceRequest {
         logger.warning(
             "this member continues alone; from now on, start it without --force-new-cluster",
             metadata: [
-                "member": "\(String(done.memberID, radix: 16))",
-                "cluster": "\(String(done.clusterID, radix: 16))",
-                "dropped": "\(done.dropped.map { String($0, radix: 16) }.joined(separator: ","))",
+                "member": "\(done.memberID)",
+                "cluster": "\(done.clusterID.hexadecimal)",
+                "dropped": "\(done.dropped.map { $0.hexadecimal }.joined(separator: ","))",
                 "last_entry": "\(done.lastIndex)",
             ])
     }

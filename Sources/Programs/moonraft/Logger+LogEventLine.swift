@@ -1,11 +1,12 @@
 import Logging
+import MoonraftBase
 import MoonraftNode
 
 extension Logger {
     /// Writes the log line of an event.
     ///
     /// - Parameter member: this member's id; 0 omits it.
-    func log(_ line: LogEventLine, member: UInt64) {
+    func log(_ line: LogEventLine, member: MemberID) {
         let level: Level =
             switch line.level {
             case .info: .info
@@ -13,7 +14,7 @@ extension Logger {
             case .error: .error
             }
         var metadata: Metadata = [:]
-        if member != 0 { metadata["local-member-id"] = "\(String(member, radix: 16))" }
+        if member != 0 { metadata["local-member-id"] = "\(member)" }
         for field in line.fields {
             switch field.value {
             case .text(let text): metadata[field.name] = .string(text)

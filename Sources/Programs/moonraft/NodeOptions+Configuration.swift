@@ -3,6 +3,7 @@
 
 import MoonraftAPI
 import MoonraftBackup
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
@@ -23,31 +24,31 @@ extension NodeOptions {
         ownPeerURLs = initialMembers.first { $0.name == name }?.peerURLs ?? []
         replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
         replica.maxLearners = settings.cluster.maxLearners
-        replica.bootstrapWaitMilliseconds = settings.cluster.bootstrapWait.milliseconds
+        replica.bootstrapWait = settings.cluster.bootstrapWait
         replica.wantedMembers = settings.cluster.wantedMembers
         replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
         replica.awaitsMigration = settings.cluster.awaitsMigration
         // With managed membership, only a formation may found a cluster.
         joinsExisting = settings.cluster.initialState == .existing || settings.cluster.isManaged
         clusterToken = settings.cluster.initialToken
-        let heartbeat = max(1, settings.raft.heartbeatInterval.milliseconds)
-        replica.electionTicks = Int(settings.raft.electionTimeout.milliseconds / heartbeat)
+        let heartbeat = max(.milliseconds(1), settings.raft.heartbeatInterval)
+        replica.electionTicks = Int(settings.raft.electionTimeout.wholeNanoseconds / heartbeat.wholeNanoseconds)
         preVote = settings.raft.preVote
 
-        replica.tickMilliseconds = heartbeat
-        replica.backendIntervalMilliseconds = settings.storage.backendBatchInterval.milliseconds
+        replica.tickInterval = heartbeat
+        replica.backendInterval = settings.storage.backendBatchInterval
         replica.backendBatchRecords = settings.storage.backendBatchLimit
-        replica.requestTimeoutMilliseconds = 5_000 + 2 * settings.raft.electionTimeout.milliseconds
+        replica.requestTimeout = .seconds(5) + settings.raft.electionTimeout * 2
         replica.compactionBatch = settings.compaction.batchLimit
-        replica.compactionPauseMilliseconds = settings.compaction.sleepInterval.milliseconds
+        replica.compactionPause = settings.compaction.sleepInterval
         replica.snapshotCount = UInt64(settings.raft.snapshotCount)
         replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
         replica.maxPendingProposals = settings.limits.pendingProposals
-        slowApplyNanoseconds = settings.log.slowApply.limit
+        slowApplyTime = settings.log.slowApply.limit
         switch settings.compaction.automatic {
         case .off: replica.autoCompaction = .off
         case .periodic(let period):
-            replica.autoCompaction = .periodic(milliseconds: period.milliseconds)
+            replica.autoCompaction = .periodic(period)
         case .revision(let count): replica.autoCompaction = .revision(retention: Int64(count))
         }
 
@@ -56,23 +57,21 @@ extension NodeOptions {
 
         wal.segmentBytes = settings.storage.walSegmentBytes
         backend.checksums = settings.storage.checksums
-        let scrubInterval = settings.storage.corruptCheckTime.milliseconds
-        scrubIntervalNanoseconds = scrubInterval == 0 ? nil : scrubInterval * 1_000_000
-        replica.historyComparisonNanoseconds = scrubIntervalNanoseconds
+        scrubInterval = settings.storage.corruptCheckTime == .zero ? nil : settings.storage.corruptCheckTime
+        replica.historyComparisonInterval = scrubInterval
         backend.mapBytes = UInt64(settings.storage.mapBytes)
-        backend.readerTimeoutNanoseconds = settings.storage.readerTimeout.nanoseconds
+        backend.readerTimeout = settings.storage.readerTimeout
         store.rangeChunkKeys = settings.limits.rangeChunkKeys
         machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
-        machine.leaseCheckpointIntervalMilliseconds = Int64(
-            settings.lease.checkpointInterval.milliseconds)
+        machine.leaseCheckpointIntervalMilliseconds = settings.lease.checkpointInterval.wholeMilliseconds
         mailboxCapacity = settings.limits.replicaMailbox
-        slowDiskNanoseconds = settings.log.slowDisk.limit
+        slowDiskTime = settings.log.slowDisk.limit
         // A request can also be slow before it reaches the replica, for example in a plugin. Describe its proposal
         // then, too.
         let slow = settings.log.slowRequest.limit
-        replica.lateNanoseconds = slow < 5_000_000 ? 0 : slow / 2
+        replica.slowProposalTime = slow < .milliseconds(5) ? .zero : slow / 2
         maxEntryBytes = settings.limits.maxRequestBytes + Requirement.maxBytes + 1024
-        tokenLifetimeNanoseconds = UInt64(settings.auth.tokenSeconds) * 1_000_000_000
+        tokenLifetime = .seconds(settings.auth.tokenSeconds)
     }
 }
 
@@ -93,7 +92,7 @@ extension BackupOptions {
     init(_ settings: NodeConfiguration) {
         self.init()
         directory = settings.backup.directory
-        intervalSeconds = Int64(settings.backup.interval.milliseconds / 1000)
+        intervalSeconds = settings.backup.interval.wholeSeconds
         keep = settings.backup.keep
         everyMember = settings.backup.everyMember
     }
@@ -105,13 +104,12 @@ extension APIOptions {
         maxRequestBytes = settings.limits.maxRequestBytes
         maxTxnOps = settings.limits.maxTransactionOperations
         // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
-        minimumLeaseTTLSeconds = Int64(
-            (3 * settings.raft.electionTimeout.milliseconds / 2 + 999) / 1000)
+        minimumLeaseTTLSeconds = Int64((settings.raft.electionTimeout.inSeconds * 1.5).rounded(.up))
         quotaBytes = settings.storage.quotaBytes.map { Int64($0) }
-        progressNotifyNanoseconds = settings.watch.progressNotifyInterval.nanoseconds
+        progressNotifyInterval = settings.watch.progressNotifyInterval
         eventQueueLength = settings.limits.eventBusQueue
         maxResponseBytes = settings.limits.maxResponseBytes
-        slowRequestNanoseconds = settings.log.slowRequest.limit
+        slowRequestTime = settings.log.slowRequest.limit
         servesCallDurations = settings.metrics.level == .extensive
         passwordCost = settings.auth.bcryptCost
         allowsAnonymousStatusAndKeepAlive = settings.auth.allowsAnonymousStatusAndKeepAlive
@@ -123,7 +121,7 @@ extension APIOptions {
         http.hasConsole = settings.clients.hasConsole
         http.origins = Set(settings.clients.origins)
         http.hosts = Set(settings.clients.hosts)
-        leaderWait = .nanoseconds(Int64(clamping: settings.raft.electionTimeout.nanoseconds))
+        leaderWait = TimeAmount(settings.raft.electionTimeout)
     }
 }
 
@@ -137,17 +135,6 @@ extension RPCServerConfiguration {
 }
 
 extension Duration {
-    /// Whole nanoseconds; 0 when negative.
-    var nanoseconds: UInt64 {
-        let (seconds, attoseconds) = components
-        guard seconds >= 0, attoseconds >= 0 else { return 0 }
-        let (whole, overflow) = UInt64(seconds).multipliedReportingOverflow(by: 1_000_000_000)
-        return overflow ? .max : whole &+ UInt64(attoseconds / 1_000_000_000)
-    }
-
-    /// Whole nanoseconds of a limit; 0 means no limit and becomes `.max`.
-    var limit: UInt64 { nanoseconds == 0 ? .max : nanoseconds }
-
-    /// Whole milliseconds; 0 when negative.
-    var milliseconds: UInt64 { nanoseconds / 1_000_000 }
+    /// A setting for a limit, in which 0 means none.
+    fileprivate var limit: Duration { self == .zero ? .never : self }
 }

@@ -1,6 +1,7 @@
 // Asks the peers that the settings name what they know. A sole voter dials nobody, so it would not notice that its data
 // directory is an old copy, or that its cluster runs beside another history.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftReplica
@@ -10,12 +11,12 @@ import NIOCore
 /// Used by the main thread. The responses reach the replica like Hello messages.
 final class PeerSurvey {
     /// A third of the time for which the replica remembers another history.
-    private static let intervalNanoseconds: UInt64 = 3_000_000_000
+    private static let interval: Duration = .seconds(3)
 
     private let node: Node
     private let requester: JoinRequester
     private let identity: PeerIdentity
-    private var nextRound: UInt64 = 0
+    private var nextRound: Instant = .distantPast
 
     init(_ node: Node, _ settings: NodeConfiguration, tls: PeerTLS, loop: any EventLoop) {
         self.node = node
@@ -38,7 +39,7 @@ final class PeerSurvey {
     func repeatIfNeeded(_ settings: NodeConfiguration, isForced: Bool, members: @autoclosure () -> [String]) {
         let hasConceded = node.status.serving == .otherHistory
         guard hasConceded || isForced || node.status.isSoleVoter.load(ordering: .relaxed),
-            monotonicNanoseconds() >= nextRound
+            Instant.now >= nextRound
         else { return }
         _ = ask(settings, includesSpares: hasConceded, except: members())
     }
@@ -46,7 +47,7 @@ final class PeerSurvey {
     private func ask(_ settings: NodeConfiguration, includesSpares: Bool, except members: [String] = [])
         -> EventLoopFuture<Void>
     {
-        nextRound = monotonicNanoseconds() &+ Self.intervalNanoseconds
+        nextRound = Instant.now + Self.interval
         let wanted = settings.cluster.wantedMembers
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
         // The other side stops dialling this member once it has removed it.

@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftBackup
+import MoonraftBase
 import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
@@ -91,7 +92,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
     /// What this member knows about its cluster now.
     var backupView: BackupView {
         BackupView(
-            member: node.memberID, leader: node.status.leader.load(ordering: .relaxed),
+            member: node.memberID, leader: MemberID(node.status.leader.load(ordering: .relaxed)),
             voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
             reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)),
             peerInfo: peerInfo.withLock { $0 }, reported: backups.news)
@@ -112,9 +113,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
         current?.respond(handshake: handshake, rejection)
     }
 
-    func disconnect(_ peer: NodeID) { current?.disconnect(peer) }
+    func disconnect(_ peer: MemberID) { current?.disconnect(peer) }
 
-    func setMembers(_ members: [Member], removed: [NodeID]) {
+    func setMembers(_ members: [Member], removed: [MemberID]) {
         self.members.withLock { $0 = members }
         rates.setMembers(members.count)
         agreement.keep(members.lazy.map(\.id))
@@ -142,25 +143,25 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     // MARK: PeerInbox
 
-    func received(_ messages: [PeerMessage], from: NodeID) { node.received(messages, turns) }
+    func received(_ messages: [PeerMessage], from: MemberID) { node.received(messages, turns) }
 
-    func receiving(from id: NodeID) { node.receiving(from: id) }
+    func receiving(from id: MemberID) { node.receiving(from: id) }
 
     func introduced(_ hello: PeerHello) { node.receivedHello(hello) }
 
     // The transport logs connections itself.
-    func peerReachable(_ id: NodeID) { node.peerReachable(id) }
+    func peerReachable(_ id: MemberID) { node.peerReachable(id) }
 
-    func peerUnreachable(_ id: NodeID) { node.peerUnreachable(id) }
+    func peerUnreachable(_ id: MemberID) { node.peerUnreachable(id) }
 
     func verifySnapshot(_ message: Message, file: String) -> String? { node.verifySnapshot(message, file: file) }
 
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {
-        node.status.maintenance.receivedSnapshot.observe(nanoseconds: nanoseconds)
-        node.status.maintenance.receivedSnapshotSync.observe(nanoseconds: syncNanoseconds)
+    func snapshotSaved(took: Duration, syncTime: Duration) {
+        node.status.maintenance.receivedSnapshot.observe(took)
+        node.status.maintenance.receivedSnapshotSync.observe(syncTime)
     }
 
-    func snapshotArrived(_ message: Message, file: String, from: NodeID) {
+    func snapshotArrived(_ message: Message, file: String, from: MemberID) {
         node.snapshotArrived(message, file: file)
     }
 

@@ -6,6 +6,7 @@ import CMoonraftSupport
 import FoundationEssentials
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftDisk
 import MoonraftNode
 import MoonraftSettings
@@ -51,7 +52,7 @@ enum Rejoining {
         switch rejoin {
         case .removed(let cluster, let history):
             try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: cluster, history: history)
-        case .unusable(let cluster, let reason): setenv(variable, "\(String(cluster, radix: 16)) \(reason)", 1)
+        case .unusable(let cluster, let reason): setenv(variable, "\(cluster.hexadecimal) \(reason)", 1)
         }
         // LMDB leaves its file open across exec, which would keep the space of the deleted database.
         for descriptor in try PosixDisk().list("/proc/self/fd").compactMap({ Int32($0) }) where descriptor > 2 {

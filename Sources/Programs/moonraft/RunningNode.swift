@@ -5,6 +5,7 @@ import FoundationEssentials
 import Glibc
 import Logging
 import MoonraftAPI
+import MoonraftBase
 import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginHost
@@ -165,15 +166,15 @@ final class RunningNode {
 
     /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.
     func waitUntilDispensable(_ watch: inout ConfigurationWatch, _ signals: SignalWaiter) {
-        let limit = loaded.configuration.cluster.stopWait.nanoseconds
-        let begin = monotonicNanoseconds()
-        guard limit > 0 else { return }
+        let limit = loaded.configuration.cluster.stopWait
+        let begin = Instant.now
+        guard limit > .zero else { return }
         node.announceStop()
         var hasReported = false
         while eviction == nil, !node.status.mayStop.load(ordering: .relaxed) {
-            let waited = monotonicNanoseconds() &- begin
+            let waited = Instant.now - begin
             if waited >= limit { return logger.warning("stopping although the quorum needs this member") }
-            if !hasReported, waited > node.options.replica.electionNanoseconds {
+            if !hasReported, waited > node.options.replica.electionTimeout {
                 hasReported = true
                 logger.info("the quorum needs this member, so it keeps running for cluster.stop-wait at most")
             }
@@ -210,11 +211,11 @@ final class RunningNode {
                 "status": "SERVING", "state": "ready to serve client requests",
                 "version": "\(ProductVersion.moonraft)", "api": "\(ProductVersion.server)",
                 "name": "\(settings.member.name)",
-                "member": "\(String(node.memberID, radix: 16))",
-                "cluster": "\(String(node.clusterID, radix: 16))",
-                "history": "\(String(peers.history?.id ?? 0, radix: 16))",
-                "parent-history": "\(peers.history?.ancestors.first.map { String($0, radix: 16) } ?? "none")",
-                "leader": "\(String(leader, radix: 16))",
+                "member": "\(node.memberID)",
+                "cluster": "\(node.clusterID.hexadecimal)",
+                "history": "\((peers.history?.id ?? 0).hexadecimal)",
+                "parent-history": "\(peers.history?.ancestors.first.map { $0.hexadecimal } ?? "none")",
+                "leader": "\(leader)",
                 "term": "\(node.status.term.load(ordering: .relaxed))",
                 "clients": "\(settings.clients.listen.map(\.description).joined(separator: ","))",
                 "data": "\(settings.member.dataDirectory)",

@@ -1,6 +1,7 @@
 // Backups on a schedule, with their metrics.
 
 import MoonraftBackup
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftSettings
@@ -32,7 +33,7 @@ struct ScheduledBackups: Sendable {
             Double(now.lastBytes))
         out.single(
             "moonraft_backup_last_duration_seconds", .gauge,
-            "Time that this member needed to write and check its last backup.", Double(now.lastNanoseconds) / 1e9)
+            "Time that this member needed to write and check its last backup.", now.lastDuration.inSeconds)
         out.single(
             "moonraft_backup_successes_total", .counter, "Backups that this member has made.", Double(now.successes))
         out.single(

@@ -5,6 +5,7 @@ import FoundationEssentials
 import Glibc
 import Logging
 import MoonraftBackup
+import MoonraftBase
 import MoonraftDNS
 import MoonraftDisk
 import MoonraftLogging
@@ -50,7 +51,7 @@ struct ServeCommand: ParsableCommand {
         signal(SIGPIPE, SIG_IGN)
         raiseDescriptorLimit()
         let eventLogger = EventLogger { [isNamedEtcd = Moonraft.invokedName == "etcd"] line, member in
-            if isNamedEtcd || !line.isInEtcdsWords { logger.log(line, member: member) }
+            if isNamedEtcd || !line.isInEtcdsWords { logger.log(line, member: MemberID(member)) }
         }
 
         // End the process at once when there is no safe way to continue. After such an error nothing may be

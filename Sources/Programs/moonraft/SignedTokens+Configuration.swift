@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import MoonraftAPI
+import MoonraftBase
 import MoonraftCryptography
 import MoonraftNode
 import MoonraftSettings
@@ -28,5 +29,5 @@ extension SignedTokens {
             verify: { token in (try? signer.verify(token, now: Self.now)).map { ($0.user, $0.revision) } })
     }
 
-    private static var now: Double { Double(wallClockNanoseconds()) / 1e9 }
+    private static var now: Double { timeSince1970().inSeconds }
 }

@@ -3,6 +3,7 @@
 
 import ArgumentParser
 import MoonraftBackup
+import MoonraftBase
 import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
@@ -105,8 +106,8 @@ struct SnapshotRestoreCommand: ParsableCommand {
         print(
             """
             restored \(path) to \(options.dataDirectory)
-            member   \(String(outcome.memberID, radix: 16)) \(options.name)
-            cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
+            member   \(outcome.memberID) \(options.name)
+            cluster  \(outcome.clusterID.hexadecimal), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
             """)
         if outcome.isRaisedLater {

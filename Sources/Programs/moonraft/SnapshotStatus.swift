@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import MoonraftBackup
+import MoonraftBase
 import MoonraftProgress
 
 /// A format of `--write-out`.
@@ -26,7 +27,7 @@ enum SnapshotStatus: String, CaseIterable {
 
     private func text(_ report: SnapshotReport) -> String {
         let cells = [
-            String(report.hash, radix: 16), "\(report.revision)", "\(report.totalKeys)",
+            report.hash.hexadecimal, "\(report.revision)", "\(report.totalKeys)",
             ByteSize.text(report.totalBytes), report.version,
         ]
         switch self {

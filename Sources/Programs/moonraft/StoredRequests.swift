@@ -1,6 +1,7 @@
 // Turns stored keys into the requests that would write them, for trials of a policy.
 
 import MoonraftBackup
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
@@ -9,7 +10,7 @@ extension StoredHistory {
     /// The store as plugins read it: its current state. The write times of its revisions are unknown.
     func view() throws -> EvaluatingStore {
         EvaluatingStore(
-            store: store, reader: try makeReader(), written: { _ in (nil, Double(wallClockNanoseconds()) / 1e9) })
+            store: store, reader: try makeReader(), written: { _ in (nil, timeSince1970().inSeconds) })
     }
 
     /// Calls `body` for each revision since the last compaction, with the store in the state before it.

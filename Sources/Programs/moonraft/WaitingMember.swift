@@ -3,6 +3,7 @@
 
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
@@ -15,10 +16,10 @@ import NIOPosix
 import Synchronization
 
 final class WaitingMember: Sendable {
-    /// The pause between two rounds grows from the first value to the second, in nanoseconds.
-    private static let pauses = (first: 100_000_000, last: 900_000_000)
-    /// How often the log repeats why this process waits, in nanoseconds.
-    private static let reminderInterval: UInt64 = 30_000_000_000
+    /// Between two rounds.
+    private static let pauses = Backoff(first: .milliseconds(100), max: .milliseconds(400))
+    /// How often the log repeats why this process waits.
+    private static let reminderInterval = Duration.seconds(30)
 
     private let logger: Logger
     /// The body of `/readyz`.
@@ -52,7 +53,7 @@ final class WaitingMember: Sendable {
         identity.clusterID = formerCluster ?? 0
         identity.asksToJoin = true
         var formation = Formation(
-            JoinRequest(id: Self.randomID(), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
+            JoinRequest(id: MemberID(Self.randomID()), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
             formerCluster: formerCluster)
         // Each configuration gets its own ports and certificates, because a correction of them may end the wait.
         while true {
@@ -115,30 +116,30 @@ final class WaitingMember: Sendable {
         _ watch: inout ConfigurationWatch, _ signals: SignalWaiter
     ) throws -> Outcome {
         var identity = identity
-        var pause = Self.pauses.first
-        var reportedAt: UInt64 = 0
+        var pauses = Self.pauses
+        var reportedAt: Instant = .distantPast
         repeat {
             identity.memberID = formation.request.id
             let responses = try requester.ask(formation.targets, as: identity).wait()
-            switch formation.decide(responses, newID: Self.randomID) {
+            switch formation.decide(responses, newID: { MemberID(Self.randomID()) }) {
             case .found:
                 logger.info("founding a new cluster, because all members are empty")
                 return .formed(.founder(clusterID: Self.randomID(), memberID: identity.memberID))
             case .join(let clusterID, let members):
                 logger.info(
-                    "joining the cluster as a learner", metadata: ["cluster": "\(String(clusterID, radix: 16))"])
+                    "joining the cluster as a learner", metadata: ["cluster": "\(clusterID.hexadecimal)"])
                 return .formed(.learner(clusterID: clusterID, memberID: identity.memberID, members: members))
             case .wait(let obstacle):
                 let reason = "\(obstacle)"
-                let now = monotonicNanoseconds()
+                let now = Instant.now
                 let isNew = status.withLock { exchange(&$0, with: reason) } != reason
-                if isNew || now &- reportedAt > Self.reminderInterval {
+                if isNew || now - reportedAt > Self.reminderInterval {
                     logger.log(level: isNew ? .info : .warning, "waiting to join", metadata: ["reason": "\(reason)"])
                     reportedAt = now
                 }
-                pause = isNew ? Self.pauses.first : min(pause * 5 / 4, Self.pauses.last)
+                if isNew { pauses.reset() }
             }
-            if signals.isAskedToStop(within: pause) { return .stopped }
+            if signals.isAskedToStop(within: pauses.next()) { return .stopped }
         } while !watch.update(isMember: false)
         return .reconfigured
     }
@@ -183,14 +184,14 @@ private final class LookupsOnly: PeerInbox {
     }
 
     func received(_ request: JoinRequest) {}
-    func received(_ messages: [PeerMessage], from: NodeID) {}
-    func receiving(from id: NodeID) {}
+    func received(_ messages: [PeerMessage], from: MemberID) {}
+    func receiving(from id: MemberID) {}
     func introduced(_ hello: PeerHello) {}
-    func peerReachable(_ id: NodeID) {}
-    func peerUnreachable(_ id: NodeID) {}
+    func peerReachable(_ id: MemberID) {}
+    func peerUnreachable(_ id: MemberID) {}
     func verifySnapshot(_ message: Message, file: String) -> String? { "this process is not a member" }
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
-    func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
+    func snapshotSaved(took: Duration, syncTime: Duration) {}
+    func snapshotArrived(_ message: Message, file: String, from: MemberID) {}
     func receivedHello(_ peer: PeerIdentity) {}
     func report(_ event: NodeLogEvent) {}
 }

@@ -20,7 +20,7 @@ package struct APIOptions: Sendable {
     package var maxSpaceWait = Duration.seconds(3)
     /// Idle time after which a watcher gets a progress notification, if its client asked for them
     /// (`watch.progress-notify-interval`).
-    package var progressNotifyNanoseconds: UInt64 = 600_000_000_000
+    package var progressNotifyInterval: Duration = .seconds(600)
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = 8_192
     package var eventQueueBytes = 64 << 20
@@ -35,7 +35,7 @@ package struct APIOptions: Sendable {
     /// writes are rejected.
     package var maxWaitingWriteBytes = 256 << 20
     /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
-    package var slowRequestNanoseconds: UInt64 = 300_000_000
+    package var slowRequestTime: Duration = .milliseconds(300)
     /// Whether `/metrics` has `grpc_server_handling_seconds` (`metrics.level`).
     package var servesCallDurations = false
     /// Returns the number of dropped log lines.

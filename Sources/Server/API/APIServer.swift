@@ -2,6 +2,7 @@
 
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
@@ -44,7 +45,7 @@ package final class APIServer: Sendable {
         rangeThreadHandle = rangeThread.start()
         let passwords = PasswordThread(cost: options.passwordCost)
         self.passwords = passwords
-        let slow = options.slowRequestNanoseconds
+        let slow = options.slowRequestTime
         let sharedCounters = SharedCounters(agreement)
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,
@@ -62,7 +63,7 @@ package final class APIServer: Sendable {
             do {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),
-                    observer: RequestObserver(report: node.report, slowNanoseconds: slow),
+                    observer: RequestObserver(report: node.report, slowTime: slow),
                     sharedCounters: sharedCounters)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
@@ -90,11 +91,11 @@ package final class APIServer: Sendable {
     /// Waits until this member has applied everything that the cluster has acknowledged by now. Returns false when that
     /// takes longer than `seconds`. Call it before the server listens.
     package func waitUntilCaughtUp(seconds: Int) -> Bool {
-        let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
-        while monotonicNanoseconds() < deadline {
+        let deadline = Instant.now + .seconds(seconds)
+        while Instant.now < deadline {
             let read = StartupRead()
             if node.status.hasLeader, node.confirmRead(read) {
-                while read.isConfirmed == nil, monotonicNanoseconds() < deadline { usleep(500) }
+                while read.isConfirmed == nil, Instant.now < deadline { usleep(500) }
                 if read.isConfirmed == true { return true }
             }
             usleep(5_000)

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftReplica
 import MoonraftStateMachine
@@ -12,12 +13,12 @@ package final class ApplyDurations: Sendable {
     }
 
     /// Counts a batch. The clock is read once per batch, so each entry counts with an equal share of the time.
-    func observe(_ applied: [AppliedEntry], nanoseconds: UInt64) {
-        let share = nanoseconds / UInt64(max(1, applied.count))
+    func observe(_ applied: [AppliedEntry], took: Duration) {
+        let share = Duration.nanoseconds(took.wholeNanoseconds / Int64(max(1, applied.count)))
         // By index, because copying an entry would retain its references.
         for position in applied.indices {
             guard let kind = applied[position].kind else { continue }
-            self[kind, succeeded: applied[position].result.error == nil].observe(nanoseconds: share)
+            self[kind, succeeded: applied[position].result.error == nil].observe(share)
         }
     }
 

@@ -5,6 +5,7 @@
 // the log uses the same disk. The backend thread does the last steps: commits wait for them, clients do not.
 
 import Glibc
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
@@ -44,7 +45,7 @@ extension BackendThread {
                 try DiskSpace.check(directory, for: before.inUseBytes)
                 let rebuild = try BackendRebuild(of: backend, checksums: checksums)
                 rebuildNotes.withLock { $0 = RebuildState() }
-                let start = monotonicNanoseconds()
+                let start = Instant.now
                 status.defragmentedBytes.store(0, ordering: .relaxed)
                 status.isDefragmenting.store(true, ordering: .relaxed)
                 let thread = OwnedThread(name: "defragment", nice: OwnedThread.bulkNice) { [self] in
@@ -53,8 +54,8 @@ extension BackendThread {
                         let outcome = finish(rebuild, failure)
                         status.isDefragmenting.store(false, ordering: .relaxed)
                         if outcome == .done {
-                            let took = monotonicNanoseconds() &- start
-                            status.defragmentations.observe(nanoseconds: took)
+                            let took = Instant.now - start
+                            status.defragmentations.observe(took)
                             let after = status.backendBytes.load(ordering: .relaxed)
                             report(.defragmented(from: before.allocatedBytes, to: after, took: took))
                             if converts { report(.databaseConverted(hasChecksums: checksums)) }
@@ -90,7 +91,7 @@ extension BackendThread {
     private func copyRecords(_ rebuild: BackendRebuild, _ directory: String) -> DefragmentationOutcome? {
         do {
             while true {
-                let start = monotonicNanoseconds()
+                let start = Instant.now
                 let applied = status.appliedIndex.load(ordering: .relaxed)
                 let notes = rebuildNotes.withLock { ($0?.isInterrupted ?? true, $0?.deleted.count ?? 0) }
                 if notes.0 { return .interrupted }
@@ -103,7 +104,7 @@ extension BackendThread {
                 if bytes < Self.rebuildStepBytes { return nil }
                 if status.appliedIndex.load(ordering: .relaxed) == applied { continue }
                 // Leave half of the disk's time to the clients that write.
-                usleep(UInt32(clamping: (monotonicNanoseconds() &- start) / 1000))
+                usleep(UInt32(clamping: (Instant.now - start).wholeMicroseconds))
             }
         } catch {
             return failure(error)

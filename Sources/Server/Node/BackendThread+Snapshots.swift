@@ -1,6 +1,7 @@
 // Snapshots of the backend. An outgoing snapshot is streamed from the live file; a received file replaces the
 // backend's file. Neither is copied on this disk, because the log waits for the same disk.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -14,7 +15,7 @@ extension BackendThread {
     /// - Parameter ended: called for each transfer with its result, on any thread.
     func send(
         _ requests: [SnapshotRequest], to peers: any PeerLinks, report: @escaping LogEventHandler,
-        ended: @escaping @Sendable (NodeID, SnapshotOutcome) -> Void
+        ended: @escaping @Sendable (MemberID, SnapshotOutcome) -> Void
     ) {
         let isTaken = perform { backend in
             do {
@@ -26,14 +27,14 @@ extension BackendThread {
 
                     var message = request.message
                     message.body = .snapshot(metadata)
-                    let begun = monotonicNanoseconds()
+                    let begun = Instant.now
                     peers.sendSnapshot(message, source: snapshot) { outcome in
                         if outcome == .delivered {
                             report(
                                 .snapshotSent(
                                     to: request.name, index: metadata.index, bytes: bytes,
                                     entriesBehind: request.entriesBehind,
-                                    took: monotonicNanoseconds() &- begun))
+                                    took: Instant.now - begun))
                         }
                         ended(request.to, outcome)
                     }

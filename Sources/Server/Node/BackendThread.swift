@@ -4,6 +4,7 @@
 // After a crash the backend therefore holds exactly the state after some log entry.
 
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftMetrics
 import MoonraftReplica
@@ -27,10 +28,10 @@ final class BackendThread: Sendable {
     private let jobs = Mailbox<Job>(capacity: 64)
     let fatal: FatalHandler
     let status: NodeStatus
-    private let slowNanoseconds: UInt64
+    private let slowTime: Duration
     private let onCommitted: @Sendable (PendingCommit) -> Void
     let onDamage: @Sendable (Damage) -> Void
-    private let onSlow: @Sendable (UInt64) -> Void
+    private let onSlow: @Sendable (Duration) -> Void
     private let report: LogEventHandler
     let commitDurations: DurationHistogram
     private let thread = Mutex<OwnedThread?>(nil)
@@ -39,15 +40,15 @@ final class BackendThread: Sendable {
     let rebuildThread = Mutex<OwnedThread?>(nil)
 
     init(
-        backend: Backend, slowNanoseconds: UInt64, status: NodeStatus,
+        backend: Backend, slowTime: Duration, status: NodeStatus,
         report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
         onDamage: @escaping @Sendable (Damage) -> Void = { _ in },
-        onSlow: @escaping @Sendable (UInt64) -> Void
+        onSlow: @escaping @Sendable (Duration) -> Void
     ) {
         self.backend = backend
         self.status = status
-        self.slowNanoseconds = slowNanoseconds
+        self.slowTime = slowTime
         self.fatal = fatal
         self.onCommitted = onCommitted
         self.onDamage = onDamage
@@ -89,7 +90,7 @@ final class BackendThread: Sendable {
         jobs.post(.perform { _ in signal.post(1) })
         var done: [Int] = []
         while done.isEmpty {
-            signal.take(into: &done, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            signal.take(into: &done, deadline: Instant.now + .seconds(1))
         }
     }
 
@@ -104,7 +105,7 @@ final class BackendThread: Sendable {
         var writtenBytes = 0
         while true {
             batch.removeAll(keepingCapacity: true)
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            jobs.take(into: &batch, deadline: Instant.now + .seconds(1))
             if batch.isEmpty, writtenBytes >= Self.burstBytes {
                 writtenBytes = 0
                 moonraft_return_free_memory()
@@ -120,12 +121,12 @@ final class BackendThread: Sendable {
                 case .stop: return
                 }
             }
-            for overrun in backend.enforceReadLimits(now: monotonicNanoseconds()) { report(.longReadEnded(overrun)) }
+            for overrun in backend.enforceReadLimits(now: Instant.now) { report(.longReadEnded(overrun)) }
         }
     }
 
     private func write(_ pending: PendingCommit) {
-        let start = monotonicNanoseconds()
+        let start = Instant.now
         do throws(BackendError) {
             try backend.update { transaction throws(BackendError) in
                 try transaction.write(pending)
@@ -136,12 +137,12 @@ final class BackendThread: Sendable {
         }
         noteDeletions(pending.deletedRevisions)
         status.compactedRecords.add(UInt64(pending.deletedRevisions.count), ordering: .relaxed)
-        let elapsed = monotonicNanoseconds() &- start
-        commitDurations.observe(nanoseconds: elapsed)
-        if !pending.deletedRevisions.isEmpty { status.maintenance.compactionCommit.observe(nanoseconds: elapsed) }
+        let elapsed = Instant.now - start
+        commitDurations.observe(elapsed)
+        if !pending.deletedRevisions.isEmpty { status.maintenance.compactionCommit.observe(elapsed) }
         // Frees the files that an installed snapshot or a rebuild replaced, once no reader uses them.
         backend.releaseReplaced()
-        if elapsed > slowNanoseconds { onSlow(elapsed) }
+        if elapsed > slowTime { onSlow(elapsed) }
         publishSizes()
         onCommitted(pending)
     }

@@ -20,6 +20,7 @@
 // which has a higher index. Other entries may update the names and client URLs of old members; the state machine
 // rejects those, because these ids are no longer members.
 
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -29,7 +30,7 @@ import MoonraftStorage
 package enum ForceNewCluster {
     /// The result of `run`.
     package struct Outcome: Equatable, Sendable {
-        package let memberID: UInt64
+        package let memberID: MemberID
         package let clusterID: UInt64
         /// Voters and learners that were removed.
         package let dropped: [UInt64]
@@ -91,12 +92,12 @@ package enum ForceNewCluster {
         let forced = ForcedCluster(
             meta, members: members, survivor: Member(id: id, name: options.name, peerURLs: urls, clientURLs: []),
             lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: .random(in: 1 ... .max),
-            time: wallClockNanoseconds() / 1_000)
+            time: UInt64(clamping: timeSince1970().wholeMicroseconds))
         try backend.update { transaction throws(BackendError) in
             for change in forced.changes { try transaction.write(change) }
         }
         return Outcome(
-            memberID: id, clusterID: log.metadata.clusterID, dropped: forced.dropped,
+            memberID: id, clusterID: log.metadata.clusterID, dropped: forced.dropped.map(\.rawValue),
             lastIndex: log.lastIndex, logLoss: opened.loss)
     }
 

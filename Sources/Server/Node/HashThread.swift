@@ -1,5 +1,6 @@
 // Hashes the store's history when the leader asks. Nothing else should wait for these long reads.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
@@ -55,7 +56,7 @@ final class HashThread: Sendable {
         var batch: [Job] = []
         while true {
             batch.removeAll(keepingCapacity: true)
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            jobs.take(into: &batch, deadline: Instant.now + .seconds(1))
             for job in batch {
                 switch job {
                 case .hash(let job): hashNow(job)

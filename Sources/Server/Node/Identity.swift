@@ -1,29 +1,30 @@
 // Cluster and member ids, computed as in etcd: the same flags give the same ids (etcd
 // server/etcdserver/api/membership: computeMemberID, genID).
 
+import MoonraftBase
 import MoonraftCryptography
 
 /// The ids of a cluster's initial members.
 package enum Identity {
     /// The first eight bytes of SHA-1 over the sorted peer URLs, joined, and the cluster token.
-    package static func memberID(peerURLs: [String], token: String) -> UInt64 {
+    package static func memberID(peerURLs: [String], token: String) -> MemberID {
         var bytes: [UInt8] = []
         for url in peerURLs.sorted() { bytes += Array(url.utf8) }
         bytes += Array(token.utf8)
-        return firstEightBytes(bytes)
+        return MemberID(firstEightBytes(bytes))
     }
 
     /// The id of a member that joins a running cluster. The time of the request is part of the hash, so a new
     /// member with the URLs of a removed one gets a new id.
-    package static func memberID(peerURLs: [String], joinedAt unixSeconds: UInt64) -> UInt64 {
+    package static func memberID(peerURLs: [String], joinedAt unixSeconds: Int64) -> MemberID {
         memberID(peerURLs: peerURLs, token: String(unixSeconds))
     }
 
     /// The first eight bytes of SHA-1 over the member ids, ascending, big endian.
-    package static func clusterID(memberIDs: [UInt64]) -> UInt64 {
+    package static func clusterID(memberIDs: [MemberID]) -> UInt64 {
         var bytes: [UInt8] = []
         for id in memberIDs.sorted() {
-            withUnsafeBytes(of: id.bigEndian) { bytes += Array($0) }
+            withUnsafeBytes(of: id.rawValue.bigEndian) { bytes += Array($0) }
         }
         return firstEightBytes(bytes)
     }

@@ -7,23 +7,24 @@
 //
 // Claims are advice. They are not replicated, and a write that ignores them is still correct.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftStateMachine
 import Synchronization
 
-/// The claims as a value. Times are monotonic nanoseconds.
+/// The claims as a value.
 package struct ClaimTable: Sendable {
     /// Further claims are ignored.
     static let maxClaims = 256
     /// No claim lasts longer, including its wait for earlier claims.
-    static let maxMilliseconds: UInt64 = 2_000
+    static let maxDuration = Duration.seconds(2)
 
     private struct Claim {
         let proposer: UInt64
         let keys: KeyInterval
         /// The index of the entry that lost first.
         let index: UInt64
-        var expiry: UInt64
+        var expiry: Instant
     }
 
     /// Oldest first.
@@ -32,7 +33,7 @@ package struct ClaimTable: Sendable {
     package init() {}
 
     /// - Returns: whether a claim has been released.
-    package mutating func note(_ contention: Contention, index: UInt64, now: UInt64) -> Bool {
+    package mutating func note(_ contention: Contention, index: UInt64, now: Instant) -> Bool {
         claims.removeAll { $0.expiry <= now }
         guard contention.isLost else {
             let before = claims.count
@@ -44,10 +45,9 @@ package struct ClaimTable: Sendable {
         for keys in contention.ranges {
             let known = claims.firstIndex { $0.proposer == contention.proposer && $0.keys == keys }
             let seniority = known.map { claims[$0].index } ?? index
-            let turn = blockedUntil([keys], by: contention.proposer, seniority: seniority, now: now) ?? now
-            let expiry = min(
-                turn + min(contention.claimMilliseconds, Self.maxMilliseconds) * 1_000_000,
-                now + Self.maxMilliseconds * 1_000_000)
+            let start = blockedUntil([keys], by: contention.proposer, seniority: seniority, now: now) ?? now
+            let duration = Duration.milliseconds(Int64(clamping: contention.claimMilliseconds))
+            let expiry = min(start + duration, now + Self.maxDuration)
             if let known {
                 claims[known].expiry = max(claims[known].expiry, expiry)
             } else if claims.count < Self.maxClaims {
@@ -60,7 +60,8 @@ package struct ClaimTable: Sendable {
     /// When the last claim expires that holds back these writes; nil if they may be proposed.
     ///
     /// - Parameter seniority: only claims of earlier entries count. So the oldest request never waits.
-    package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: UInt64) -> UInt64? {
+    package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: Instant) -> Instant?
+    {
         claims.lazy.filter {
             $0.proposer != proposer && $0.index < seniority && $0.expiry > now
                 && writes.contains(where: $0.keys.overlaps)
@@ -80,7 +81,7 @@ package final class KeyClaims: Sendable {
 
     func note(_ contention: Contention, index: UInt64) {
         let wakeUps: [UInt64: @Sendable () -> Void] = state.withLock { state in
-            guard state.table.note(contention, index: index, now: monotonicNanoseconds()) else { return [:] }
+            guard state.table.note(contention, index: index, now: Instant.now) else { return [:] }
             defer { state.wakeUps = [:] }
             return state.wakeUps
         }
@@ -92,10 +93,10 @@ package final class KeyClaims: Sendable {
     /// - Parameter wakeUp: if the writes are held back, it is called once, on any thread, when a claim is released.
     package func blockedUntil(
         _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, wakeUp: @escaping @Sendable () -> Void
-    ) -> UInt64? {
+    ) -> Instant? {
         state.withLock { state in
             let expiry = state.table.blockedUntil(
-                writes, by: proposer, seniority: seniority, now: monotonicNanoseconds())
+                writes, by: proposer, seniority: seniority, now: Instant.now)
             if expiry != nil { state.wakeUps[proposer] = wakeUp }
             return expiry
         }

@@ -4,6 +4,7 @@
 // log itself when it can afford to wait (`TurnLoops.mayWaitForDisk`). It does so only while the disk is quick: after
 // a slow sync, batches go to the log thread, so a stalled disk cannot stop ticks and reads.
 
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftRaftCore
 import MoonraftReplica
@@ -23,20 +24,20 @@ final class LogWriter: Sendable {
     /// Jobs that the log thread has queued or is running: batches, releases, segment preparation.
     private let outstanding = Atomic<Int>(0)
     /// The duration of the last sync in nanoseconds.
-    private let lastSync = Atomic<UInt64>(0)
-    private let warning: UInt64
+    private let lastSync = Atomic<Int64>(0)
+    private let slowTime: Duration
     private let fatal: FatalHandler
     private let onPersisted: @Sendable (UInt64, (any TurnLoop)?) -> Void
-    private let onSlow: @Sendable (UInt64) -> Void
+    private let onSlow: @Sendable (Duration) -> Void
     let syncDurations: DurationHistogram
     let writeDurations: DurationHistogram
     private let status: NodeStatus
     private let thread = Mutex<OwnedThread?>(nil)
 
     /// The thread that runs the turn may wait for syncs shorter than this.
-    private static let quickSyncNanoseconds: UInt64 = 2_000_000
+    private static let quickSyncTime: Duration = .milliseconds(2)
     /// Time between the steps that prepare a segment while no batch arrives.
-    private static let preparationPauseNanoseconds: UInt64 = 5_000_000
+    private static let preparationPause: Duration = .milliseconds(5)
 
     /// The log. The mutex confines it to one thread at a time.
     private struct WALBox: ~Copyable {
@@ -47,18 +48,18 @@ final class LogWriter: Sendable {
     /// - Parameters:
     ///   - onPersisted: called on the log thread with the sequence of a durable batch, and the loop that was given
     ///     with it.
-    ///   - onSlow: called with the nanoseconds of a sync over `slowSyncNanoseconds`.
+    ///   - onSlow: called with the duration of a sync over `slowTime`.
     init(
-        wal: WAL, queueLength: Int, slowSyncNanoseconds: UInt64, status: NodeStatus,
+        wal: WAL, queueLength: Int, slowTime: Duration, status: NodeStatus,
         fatal: @escaping FatalHandler, onPersisted: @escaping @Sendable (UInt64, (any TurnLoop)?) -> Void,
-        onSlow: @escaping @Sendable (UInt64) -> Void
+        onSlow: @escaping @Sendable (Duration) -> Void
     ) {
         jobs = Mailbox(capacity: queueLength)
         // The caller hands the log over. From here on it is only used under the mutex.
         nonisolated(unsafe) let given = wal
         self.wal = Mutex(WALBox(wal: given))
         self.status = status
-        warning = slowSyncNanoseconds
+        self.slowTime = slowTime
         self.fatal = fatal
         self.onPersisted = onPersisted
         self.onSlow = onSlow
@@ -76,7 +77,7 @@ final class LogWriter: Sendable {
 
     /// Whether `persistNow` would neither wait for the log thread nor for a slow disk.
     var isIdleAndQuick: Bool {
-        isIdle && lastSync.load(ordering: .relaxed) < Self.quickSyncNanoseconds
+        isIdle && .nanoseconds(lastSync.load(ordering: .relaxed)) < Self.quickSyncTime
     }
 
     /// Writes a batch on the calling thread. Call it only when `isIdleAndQuick`.
@@ -97,16 +98,16 @@ final class LogWriter: Sendable {
     }
 
     private func write(_ release: LogRelease) {
-        let start = monotonicNanoseconds()
+        let start = Instant.now
         var recordedAt = start
         wal.withLock { box in
-            do { try box.wal.release(release) { recordedAt = monotonicNanoseconds() } } catch { fatal("\(error)") }
+            do { try box.wal.release(release) { recordedAt = Instant.now } } catch { fatal("\(error)") }
         }
-        let end = monotonicNanoseconds()
+        let end = Instant.now
         let durations = status.maintenance
-        durations.snapshotRecord.observe(nanoseconds: recordedAt &- start)
-        durations.snapshotSync.observe(nanoseconds: end &- recordedAt)
-        durations.snapshotSave.observe(nanoseconds: end &- start)
+        durations.snapshotRecord.observe(recordedAt - start)
+        durations.snapshotSync.observe(end - recordedAt)
+        durations.snapshotSave.observe(end - start)
     }
 
     /// Writes all queued batches, closes the log and ends the thread.
@@ -122,8 +123,8 @@ final class LogWriter: Sendable {
         var isPreparing = true
         while true {
             batch.removeAll(keepingCapacity: true)
-            let pause = isPreparing ? Self.preparationPauseNanoseconds : 1_000_000_000
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ pause)
+            let pause = isPreparing ? Self.preparationPause : .seconds(1)
+            jobs.take(into: &batch, deadline: Instant.now + pause)
             var stopping = false
             for job in batch {
                 switch job {
@@ -161,19 +162,19 @@ final class LogWriter: Sendable {
         wal.withLock { box in
             do {
                 for batch in batches { try box.wal.append(batch) }
-                let begun = monotonicNanoseconds()
+                let begun = Instant.now
                 try box.wal.write()
                 // Only one thread observes at a time, because the mutex is held.
-                writeDurations.observe(nanoseconds: monotonicNanoseconds() &- begun)
+                writeDurations.observe(Instant.now - begun)
                 let synced = try box.wal.flush()
                 status.walBytesWritten.store(
                     box.wal.statistics.bytesWritten, ordering: .relaxed)
                 if synced {
                     // With direct I/O the write waits for the disk too. Alerts on slow syncs must see that time.
-                    let elapsed = monotonicNanoseconds() &- begun
-                    syncDurations.observe(nanoseconds: elapsed)
-                    lastSync.store(elapsed, ordering: .relaxed)
-                    if elapsed > warning { onSlow(elapsed) }
+                    let elapsed = Instant.now - begun
+                    syncDurations.observe(elapsed)
+                    lastSync.store(elapsed.wholeNanoseconds, ordering: .relaxed)
+                    if elapsed > slowTime { onSlow(elapsed) }
                 }
             } catch {
                 fatal("\(error)")

@@ -2,6 +2,7 @@
 
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import Synchronization
 
 /// A multi-producer, single-consumer queue. A producer makes a system call only when the consumer sleeps.
@@ -85,7 +86,7 @@ package final class Mailbox<Item: Sendable>: Sendable {
 
     /// Moves everything queued into `batch`, waiting at most until `deadline` (monotonic
     /// nanoseconds) for the first item. Only the consumer calls this.
-    package func take(into batch: inout [Item], deadline: UInt64) {
+    package func take(into batch: inout [Item], deadline: Instant) {
         wait(until: deadline)
         takeAll(into: &batch)
     }
@@ -102,15 +103,15 @@ package final class Mailbox<Item: Sendable>: Sendable {
 
     /// Waits at most until `deadline` (monotonic nanoseconds) for an item or `wakeConsumer`. Only the consumer
     /// calls this.
-    package func wait(until deadline: UInt64) {
+    package func wait(until deadline: Instant) {
         if isEmpty { wait(until: deadline, as: Self.asleep) }
     }
 
     /// Waits until `deadline` (monotonic nanoseconds) while items that are not urgent accumulate. An urgent item
     /// ends the wait at once. Only the consumer calls this.
-    package func nap(until deadline: UInt64) { wait(until: deadline, as: Self.napping) }
+    package func nap(until deadline: Instant) { wait(until: deadline, as: Self.napping) }
 
-    private func wait(until deadline: UInt64, as state: UInt8) {
+    private func wait(until deadline: Instant, as state: UInt8) {
         consumer.store(state, ordering: .sequentiallyConsistent)
         // An item may have arrived before its producer saw the new state; do not sleep then.
         let isQuiet =
@@ -118,9 +119,9 @@ package final class Mailbox<Item: Sendable>: Sendable {
             ? !hasUrgent.load(ordering: .sequentiallyConsistent)
             : count.load(ordering: .sequentiallyConsistent) == 0
         if isQuiet {
-            let now = monotonicNanoseconds()
+            let now = Instant.now
             if deadline > now {
-                let milliseconds = (deadline &- now &+ 999_999) / 1_000_000
+                let milliseconds = (deadline - now + .milliseconds(1) - .nanoseconds(1)).wholeMilliseconds
                 _ = moonraft_eventfd_wait(wakeDescriptor, Int32(clamping: milliseconds))
             }
         }
@@ -134,18 +135,4 @@ package final class Mailbox<Item: Sendable>: Sendable {
             _ = moonraft_eventfd_signal(wakeDescriptor)
         }
     }
-}
-
-/// CLOCK_MONOTONIC in nanoseconds.
-package func monotonicNanoseconds() -> UInt64 {
-    var time = timespec()
-    clock_gettime(CLOCK_MONOTONIC, &time)
-    return UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec)
-}
-
-/// CLOCK_REALTIME in nanoseconds since 1970; for logs and generated identifiers only.
-package func wallClockNanoseconds() -> UInt64 {
-    var time = timespec()
-    clock_gettime(CLOCK_REALTIME, &time)
-    return UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec)
 }

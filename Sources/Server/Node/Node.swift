@@ -21,7 +21,7 @@ package final class Node: Sendable {
     /// The users and roles that belong to the data in `store`.
     package let appliedAuth: AppliedAuth
     package let clusterID: UInt64
-    package let memberID: UInt64
+    package let memberID: MemberID
     package let options: NodeOptions
     package let log: LogStatistics
     /// Reports a log event to the operator; never blocks.
@@ -60,7 +60,7 @@ package final class Node: Sendable {
     }
 
     /// If opening the data takes longer than this, the node reports it.
-    private static let slowRecoveryNanoseconds: UInt64 = 5_000_000_000
+    private static let slowRecoveryTime: Duration = .seconds(5)
 
     /// Histograms and counters of the disk threads, for exposition.
     package struct LogStatistics: Sendable {
@@ -81,14 +81,14 @@ package final class Node: Sendable {
         self.options = options
         self.report = report
         self.fatal = fatal
-        let begun = monotonicNanoseconds()
+        let begun = Instant.now
         do {
             let opened = try OpenedData(options: options, fatal: fatal)
             let status = NodeStatus()
             status.publish(opened.machine.auth)
             status.plugins.withLock { $0 = opened.machine.plugins }
             status.timers.withLock { $0 = opened.machine.timers }
-            tokens = SessionTokens(lifetimeNanoseconds: options.tokenLifetimeNanoseconds)
+            tokens = SessionTokens(lifetime: options.tokenLifetime)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
             let bus = bus
             self.status = status
@@ -108,31 +108,31 @@ package final class Node: Sendable {
             status.publishServing(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
-            let slow = options.slowDiskNanoseconds
+            let slow = options.slowDiskTime
             writer = LogWriter(
                 wal: opened.recovered.wal, queueLength: options.mailboxCapacity,
-                slowSyncNanoseconds: slow, status: status, fatal: fatal,
+                slowTime: slow, status: status, fatal: fatal,
                 onPersisted: { sequence, loop in
                     mailbox.post(.persisted(sequence: sequence), wakes: false)
                     if let loop { loop.wakeForTurn() } else { turns.help() }
                 },
-                onSlow: { nanoseconds in
-                    report(.slowSync(took: nanoseconds, limit: slow))
+                onSlow: { took in
+                    report(.slowSync(took: took, limit: slow))
                     bus.publish([
-                        .slowDisk(operation: .walSync, microseconds: nanoseconds / 1000)
+                        .slowDisk(operation: .walSync, took: took)
                     ])
                 })
             backend = BackendThread(
-                backend: opened.backend, slowNanoseconds: slow, status: status, report: report, fatal: fatal,
+                backend: opened.backend, slowTime: slow, status: status, report: report, fatal: fatal,
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
                 onDamage: { mailbox.post(.damaged($0)) },
-                onSlow: { nanoseconds in
-                    report(.slowCommit(took: nanoseconds, limit: slow))
+                onSlow: { took in
+                    report(.slowCommit(took: took, limit: slow))
                     bus.publish([
-                        .slowDisk(operation: .backendCommit, microseconds: nanoseconds / 1000)
+                        .slowDisk(operation: .backendCommit, took: took)
                     ])
                 })
-            scrubber = Scrubber(backend, replica: mailbox, interval: options.scrubIntervalNanoseconds)
+            scrubber = Scrubber(backend, replica: mailbox, interval: options.scrubInterval)
             // A start from a saved index has read neither the records nor their pages.
             if usesSavedIndex { scrubber.hurry() }
             hashes = HashThread(
@@ -150,8 +150,8 @@ package final class Node: Sendable {
             if let loss = opened.recovered.logLoss {
                 report(.damagedLogDiscarded(reason: loss, isSoleVoter: isSoleVoter))
             }
-            let took = monotonicNanoseconds() &- begun
-            if took > Self.slowRecoveryNanoseconds {
+            let took = Instant.now - begun
+            if took > Self.slowRecoveryTime {
                 report(
                     .slowRecovery(
                         took: took, entries: replayedEntries, revision: store.currentRevision))
@@ -191,7 +191,7 @@ package final class Node: Sendable {
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
                 damagedDatabases: disk.damagedDatabases,
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
-                slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
+                slowApplyTime: options.slowApplyTime, report: report, fatal: fatal,
                 incarnations: opened.incarnations, membership: opened.membership, evicted: evicted,
                 pluginsChanged: pluginsChanged, observer: observer)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
@@ -203,9 +203,9 @@ package final class Node: Sendable {
     ///
     /// - Returns: false when that took longer than `seconds`.
     package func waitUntilReady(seconds: Int) -> Bool {
-        let deadline = monotonicNanoseconds() &+ UInt64(max(0, seconds)) &* 1_000_000_000
+        let deadline = Instant.now + .seconds(seconds)
         while !status.readsNeedNoRound.load(ordering: .acquiring), status.serving != .evicted {
-            if monotonicNanoseconds() > deadline { return false }
+            if Instant.now > deadline { return false }
             usleep(1_000)
         }
         return true
@@ -216,9 +216,9 @@ package final class Node: Sendable {
     ///
     /// - Returns: false when that took longer than `seconds`.
     package func waitUntilPublished(seconds: Int, unless isUseless: () -> Bool = { false }) -> Bool {
-        let deadline = monotonicNanoseconds() &+ UInt64(max(0, seconds)) &* 1_000_000_000
+        let deadline = Instant.now + .seconds(seconds)
         while !status.isPublished.load(ordering: .acquiring) {
-            if monotonicNanoseconds() > deadline || isUseless() { return false }
+            if Instant.now > deadline || isUseless() { return false }
             usleep(1_000)
         }
         return true
@@ -260,7 +260,7 @@ package final class Node: Sendable {
     }
 
     /// A part of a message has arrived from a peer. If the mailbox is full, this sign of life is dropped.
-    package func receiving(from id: NodeID) { _ = mailbox.offer(.receiving(from: id)) }
+    package func receiving(from id: MemberID) { _ = mailbox.offer(.receiving(from: id)) }
 
     /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.respond`.
     package func receivedHello(_ hello: PeerHello) { mailbox.post(.receivedHello(hello)) }
@@ -269,10 +269,10 @@ package final class Node: Sendable {
     package func received(_ request: JoinRequest) { _ = mailbox.offer(.joinRequest(request)) }
 
     /// A peer can be reached again.
-    package func peerReachable(_ id: NodeID) { mailbox.post(.reachable(id)) }
+    package func peerReachable(_ id: MemberID) { mailbox.post(.reachable(id)) }
 
     /// The connection to a peer failed.
-    package func peerUnreachable(_ id: NodeID) { mailbox.post(.unreachable(id)) }
+    package func peerUnreachable(_ id: MemberID) { mailbox.post(.unreachable(id)) }
 
     /// A snapshot is complete and durable in `file`, under the name that recovery looks for. Called on the
     /// transport's event loop, so this method must not use the disk.
@@ -297,7 +297,7 @@ package final class Node: Sendable {
     /// Notices a turn that does not end, for example because it waits for a disk that hangs. The replica cannot report
     /// that itself. Call this once a second, on a thread that does not use the disk.
     package func watchTurns() {
-        status.countSecondWithoutTurn(limit: options.replica.requestTimeoutMilliseconds / 1000)
+        status.countSecondWithoutTurn(limit: options.replica.requestTimeout)
     }
 
     /// Verifies the whole database at once, because a copy of it was found damaged.
@@ -399,7 +399,7 @@ package final class Node: Sendable {
     }
 
     /// Transfers leadership to another voter. Only the leader can do this.
-    package func transferLeadership(to target: UInt64, _ waiter: any ResponseWaiter) -> Bool {
+    package func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter) -> Bool {
         mailbox.offer(.transferLeadership(to: target, waiter))
     }
 

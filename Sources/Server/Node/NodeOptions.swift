@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -29,26 +30,21 @@ package struct NodeOptions: Sendable {
     package var mailboxCapacity = 16_384
     /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000
-    /// Every record is verified once in this time, in nanoseconds; nil for a constant low rate (`corrupt-check-time`).
-    package var scrubIntervalNanoseconds: UInt64?
-    /// Syncs and commits longer than this are reported, in nanoseconds; `.max` means never (`log.slow-disk`).
-    package var slowDiskNanoseconds: UInt64 = 1_000_000_000
-    /// Applying a batch for longer than this is reported, in nanoseconds; `.max` means never (`log.slow-apply`).
-    package var slowApplyNanoseconds: UInt64 = 100_000_000
+    /// Every record is verified once in this time; nil for a constant low rate (`corrupt-check-time`).
+    package var scrubInterval: Duration?
+    /// Syncs and commits longer than this are reported; `.max` means never (`log.slow-disk`).
+    package var slowDiskTime: Duration = .seconds(1)
+    /// Applying a batch for longer than this is reported; `.max` means never (`log.slow-apply`).
+    package var slowApplyTime: Duration = .milliseconds(100)
     package var maxEntryBytes = 16 << 20
-    /// How long a session that makes no requests lasts, in nanoseconds (etcd's `auth-token-ttl`).
-    package var tokenLifetimeNanoseconds: UInt64 = 300_000_000_000
+    /// How long a session that makes no requests lasts (etcd's `auth-token-ttl`).
+    package var tokenLifetime: Duration = .seconds(300)
 
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }
 
 /// The result of a `Formation`.
 package enum FormedPlace: Sendable {
-    case founder(clusterID: UInt64, memberID: UInt64)
-    case learner(clusterID: UInt64, memberID: UInt64, members: [Member])
-}
-
-extension NodeOptions {
-    /// An election timeout in milliseconds (`election-timeout`).
-    package var electionTimeoutMilliseconds: UInt64 { replica.electionNanoseconds / 1_000_000 }
+    case founder(clusterID: UInt64, memberID: MemberID)
+    case learner(clusterID: UInt64, memberID: MemberID, members: [Member])
 }

@@ -1,5 +1,6 @@
 // Statistics that the replica publishes for other threads. Each is one word and is read without a lock.
 
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftReplica
 import MoonraftStateMachine
@@ -115,7 +116,7 @@ import Synchronization
     func publish(_ replica: Replica) {
         let statistics = replica.statistics
         term.store(replica.term, ordering: .relaxed)
-        leader.store(replica.leader ?? 0, ordering: .relaxed)
+        leader.store((replica.leader ?? 0).rawValue, ordering: .relaxed)
         isPublished.store(
             replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
         isLearner.store(replica.isLearner, ordering: .relaxed)
@@ -158,8 +159,8 @@ import Synchronization
     }
 
     /// Counts checks and not time, so a process that was paused as a whole does not look stalled.
-    func countSecondWithoutTurn(limit: UInt64) {
-        guard secondsWithoutTurn.add(1, ordering: .relaxed).newValue > limit, serving.level != .nothing,
+    func countSecondWithoutTurn(limit: Duration) {
+        guard secondsWithoutTurn.add(1, ordering: .relaxed).newValue > limit.wholeSeconds, serving.level != .nothing,
             !isSoleVoter.load(ordering: .relaxed)
         else { return }
         set(.stalled)

@@ -1,5 +1,6 @@
 // Opens directory, backend, store, log and replica, in the order in which they need each other.
 
+import MoonraftBase
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftMVCC
@@ -20,7 +21,7 @@ struct OpenedData {
     /// Peers to contact until this member has received the membership; empty when it already has it.
     let knownPeers: [Member]
     var clusterID: UInt64 { recovered.wal.metadata.clusterID }
-    var memberID: UInt64 { recovered.wal.metadata.memberID }
+    var memberID: MemberID { recovered.wal.metadata.memberID }
 
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
@@ -64,7 +65,7 @@ struct OpenedData {
             throw NodeStartError(
                 description: """
                     the member has been permanently removed from the cluster, and cannot return with the id \
-                    \(String(recovered.wal.metadata.memberID, radix: 16)); remove "\(options.dataDirectory)" and add the member again
+                    \(recovered.wal.metadata.memberID); remove "\(options.dataDirectory)" and add the member again
                     """,
                 rejoin: .removed(
                     clusterID, history: recovered.replica.isDamaged ? nil : recovered.replica.historySummary))
@@ -91,8 +92,8 @@ struct OpenedData {
         guard response.clusterID == clusterID else {
             throw NodeStartError(
                 description: """
-                    the initial cluster is cluster \(String(response.clusterID, radix: 16)), but \
-                    "\(options.dataDirectory)" belongs to cluster \(String(clusterID, radix: 16))
+                    the initial cluster is cluster \(response.clusterID.hexadecimal), but \
+                    "\(options.dataDirectory)" belongs to cluster \(clusterID.hexadecimal)
                     """)
         }
         return response.members
@@ -113,11 +114,11 @@ struct OpenedData {
             beginning: place.beginning, clusterID: place.clusterID, memberID: place.memberID,
             member: member, walDirectory: directory.wal, raft: raft,
             salt: .random(in: .min ... .max), randomSeed: .random(in: .min ... .max),
-            run: .random(in: .min ... .max), now: monotonicNanoseconds())
+            run: .random(in: .min ... .max), now: Instant.now)
         recovery.memberDirectory = directory.member
         recovery.wal = options.wal
         recovery.replica = options.replica
-        recovery.replica.wallClockOffsetMicroseconds = wallClockNanoseconds() / 1_000 &- recovery.now / 1_000
+        recovery.replica.wallClockOffset = timeSince1970() - recovery.now.uptime
         recovery.listedMembers = options.initialMembers.map {
             WantedMembers.Entry(name: $0.name, peerURLs: $0.peerURLs)
         }
@@ -164,14 +165,14 @@ private struct OpenedDatabase {
 private struct Place {
     var beginning: RecoveryOptions.StartMode
     var clusterID: UInt64
-    var memberID: UInt64
+    var memberID: MemberID
     /// The members of the cluster that this member joins.
     var others: [Member] = []
 
     /// For a member that already has a log: the ids in its log are used.
     static let known = Place(beginning: .found([]), clusterID: 0, memberID: 0)
 
-    private init(beginning: RecoveryOptions.StartMode, clusterID: UInt64, memberID: UInt64) {
+    private init(beginning: RecoveryOptions.StartMode, clusterID: UInt64, memberID: MemberID) {
         self.beginning = beginning
         self.clusterID = clusterID
         self.memberID = memberID
@@ -224,13 +225,13 @@ private struct Place {
         guard let member = found.members.first(where: { $0.peerURLs.sorted() == own }) else {
             throw NodeStartError(
                 description: """
-                    cluster \(String(found.clusterID, radix: 16)) has no member with the peer URLs \
+                    cluster \(found.clusterID.hexadecimal) has no member with the peer URLs \
                     \(own.joined(separator: ",")); add it first (member add)
                     """)
         }
         // After an import from etcd no incarnation is known.
         if found.incarnations[member.id] != nil || !member.clientURLs.isEmpty {
-            let id = String(member.id, radix: 16)
+            let id = member.id.description
             throw NodeStartError(
                 description: """
                     member \(id) has run with another data directory before, and "\(options.dataDirectory)" is empty. \
@@ -247,7 +248,7 @@ private struct Place {
             throw NodeStartError(
                 description: """
                     the initial cluster names \(listed.sorted().joined(separator: " ")), but the members of cluster \
-                    \(String(found.clusterID, radix: 16)) are \(known.joined(separator: " "))
+                    \(found.clusterID.hexadecimal) are \(known.joined(separator: " "))
                     """)
         }
         self.init(beginning: .join, clusterID: found.clusterID, memberID: member.id)

@@ -1,6 +1,7 @@
 // What the node needs from the transport between members. Peering implements it. A sole member has no peers and
 // uses `NoPeers`.
 
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -15,9 +16,9 @@ package protocol PeerLinks: AnyObject, Sendable {
     /// Responds to a peer's Hello. If `rejection` is nil, the peer may send messages.
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?)
     /// Closes the connection on which a peer sends its messages. The peer then dials again.
-    func disconnect(_ peer: NodeID)
+    func disconnect(_ peer: MemberID)
     /// Sets the list of peers. Connections to members that are no longer listed are closed.
-    func setMembers(_ members: [Member], removed: [NodeID])
+    func setMembers(_ members: [Member], removed: [MemberID])
     /// Streams a data file. `completion` is called when the transfer has ended.
     func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void)
@@ -32,8 +33,8 @@ package final class NoPeers: PeerLinks {
     package func send(_ messages: [PeerMessage]) {}
     package func sendHello(as peerInfo: PeerInfo) {}
     package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {}
-    package func disconnect(_ peer: NodeID) {}
-    package func setMembers(_ members: [Member], removed: [NodeID]) {}
+    package func disconnect(_ peer: MemberID) {}
+    package func setMembers(_ members: [Member], removed: [MemberID]) {}
     package func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
     ) { completion(.failed) }

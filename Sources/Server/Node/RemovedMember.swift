@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftBase
 import MoonraftDisk
 import MoonraftReplica
 import MoonraftStateMachine
@@ -26,7 +27,7 @@ package struct RemovedMember {
     /// - Parameter history: what the directory holds; nil if it is damaged.
     package static func mark(in root: String, clusterID: UInt64, history: HistorySummary?) throws(DiskError) {
         if let history { try file(historyName, in: root + "/member").replace(with: history.encoded) }
-        try file(markerName, in: root + "/member").replace(with: Array(String(clusterID, radix: 16).utf8))
+        try file(markerName, in: root + "/member").replace(with: Array(clusterID.hexadecimal.utf8))
     }
 
     /// The id of the cluster; nil if the member was not removed.

@@ -6,6 +6,7 @@
 // writes the log.
 
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -28,7 +29,7 @@ struct ReplicaParts {
     let bus: EventBus
     let tokens: SessionTokens
     let sinks: [any ResponseSink]
-    let slowApplyNanoseconds: UInt64
+    let slowApplyTime: Duration
     let report: LogEventHandler
     let fatal: FatalHandler
     let incarnations: IncarnationStore
@@ -63,8 +64,8 @@ final class ReplicaDriver {
         responses = Array(repeating: [], count: parts.sinks.count)
     }
 
-    /// When the next turn is due if nothing arrives, in monotonic nanoseconds.
-    var nextWake: UInt64 { replica.nextWake }
+    /// When the next turn is due if nothing arrives.
+    var nextWake: Instant { replica.nextWake }
 
     /// The first turn.
     func begin() {
@@ -87,9 +88,9 @@ final class ReplicaDriver {
     }
 
     /// - Returns: the time at which the inputs were taken.
-    private func handleInputs() -> UInt64 {
+    private func handleInputs() -> Instant {
         parts.mailbox.takeAll(into: &inputs)
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         let proposedBefore = replica.statistics.proposedBytes
         for input in inputs {
             replica.handle(input, now: now)
@@ -102,28 +103,28 @@ final class ReplicaDriver {
         return now
     }
 
-    private func tick(_ now: UInt64) {
+    private func tick(_ now: Instant) {
         guard replica.isCompacting else { return replica.tick(now: now) }
         let steps = replica.statistics.compactionSteps
-        let start = monotonicNanoseconds()
+        let start = Instant.now
         replica.tick(now: now)
         if replica.statistics.compactionSteps == steps { return }
-        parts.status.maintenance.indexCompactionStep.observe(nanoseconds: monotonicNanoseconds() &- start)
+        parts.status.maintenance.indexCompactionStep.observe(Instant.now - start)
     }
 
     // MARK: Effects
 
     /// Carries out effects until the replica has none left.
-    private func settle(_ now: UInt64) {
+    private func settle(_ now: Instant) {
         let status = parts.status
         updateStorageBytes()
         while replica.hasEffects {
-            let start = monotonicNanoseconds()
+            let start = Instant.now
             let effects = replica.takeEffects(now: now)
             if let last = effects.applied.last {
-                let took = monotonicNanoseconds() &- start
-                status.applyDurations.observe(effects.applied, nanoseconds: took)
-                if took > parts.slowApplyNanoseconds { slowApply(effects.applied.count, last.index, took) }
+                let took = Instant.now - start
+                status.applyDurations.observe(effects.applied, took: took)
+                if took > parts.slowApplyTime { slowApply(effects.applied.count, last.index, took) }
             }
             perform(effects, now)
         }
@@ -136,14 +137,14 @@ final class ReplicaDriver {
         replica.machine.storageBytes = Int64(clamping: parts.status.measuredBytesInUse.load(ordering: .relaxed))
     }
 
-    private func slowApply(_ entries: Int, _ index: LogIndex, _ took: UInt64) {
+    private func slowApply(_ entries: Int, _ index: LogIndex, _ took: Duration) {
         parts.status.slowApplies.add(1, ordering: .relaxed)
         parts.report(
-            .slowApply(entries: entries, through: index, took: took, limit: parts.slowApplyNanoseconds))
-        events.append(.slowApply(entries: entries, microseconds: took / 1000))
+            .slowApply(entries: entries, through: index, took: took, limit: parts.slowApplyTime))
+        events.append(.slowApply(entries: entries, took: took))
     }
 
-    private func perform(_ effects: Effects, _ now: UInt64) {
+    private func perform(_ effects: Effects, _ now: Instant) {
         if let reason = effects.fatal { parts.fatal(reason) }
         for effect in effects.handshakes { perform(effect) }
         for warning in effects.warnings { parts.report(.note(.warning, warning)) }
@@ -193,7 +194,7 @@ final class ReplicaDriver {
 
     private func report(_ event: NodeLogEvent) {
         if case .compacted(_, _, _, let took, _) = event {
-            parts.status.maintenance.compaction.observe(nanoseconds: took)
+            parts.status.maintenance.compaction.observe(took)
             parts.status.maintenance.lastCompactionSeconds.store(time(nil), ordering: .relaxed)
         }
         parts.report(event)
@@ -230,7 +231,7 @@ final class ReplicaDriver {
             hasOtherWork: replica.pendingRequests > 1 || !parts.mailbox.isEmpty)
     }
 
-    private func persistNow(_ batch: PersistBatch, _ now: UInt64) {
+    private func persistNow(_ batch: PersistBatch, _ now: Instant) {
         // Responses and events of earlier entries need not wait for this batch.
         parts.status.publish(replica)
         flushOutputs()
@@ -298,7 +299,7 @@ final class ReplicaDriver {
         case .compactionStarted(let revision, _):
             events.append(.compaction(revision: revision))
         case .leaseGranted(let id, let seconds):
-            parts.status.leaseTTLs.observe(nanoseconds: UInt64(clamping: min(seconds, 1 << 33)) * 1_000_000_000)
+            parts.status.leaseTTLs.observe(.seconds(seconds))
             events.append(
                 .lease(LeaseEvent(kind: .granted, id: id, timeToLiveSeconds: seconds)))
         case .leaseRevoked(let id, let expired, _):
@@ -401,7 +402,7 @@ final class ReplicaDriver {
     func finish() {
         var rest: [ReplicaInput] = []
         parts.mailbox.takeAll(into: &rest)
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         for input in rest { replica.handle(input, now: now) }
         replica.rejectAll(.stopped)
         let effects = replica.takeEffects(now: now)

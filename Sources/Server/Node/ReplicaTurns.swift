@@ -8,6 +8,7 @@
 // before it returns. The replica's own thread runs turns that are due by the clock, inputs that take long, and
 // turns that would keep a helping thread too long from its own work.
 
+import MoonraftBase
 import MoonraftReplica
 import Synchronization
 
@@ -24,8 +25,8 @@ final class ReplicaTurns: Sendable {
     /// Whether the next turn belongs to the replica's own thread: a reserved input arrived, or the replica is
     /// stopping.
     private let isReserved = Atomic<Bool>(false)
-    /// When the replica's thread wakes up by itself, in monotonic nanoseconds.
-    private let wakeTime = Atomic<UInt64>(0)
+    /// When the replica's thread wakes up by itself.
+    private let wakeTime = Atomic(Instant.distantPast)
 
     private struct Owned: ~Copyable {
         // Not checked by the compiler: ReplicaDriver is a class without locks and is only used under the mutex.
@@ -36,7 +37,7 @@ final class ReplicaTurns: Sendable {
     private static let helpingTurns = 8
     /// The replica's thread is woken for a new deadline only if it is at least this much earlier than its planned
     /// wake-up.
-    private static let wakeSlackNanoseconds: UInt64 = 2_000_000
+    private static let wakeSlack: Duration = .milliseconds(2)
 
     init(mailbox: Mailbox<ReplicaInput>) { self.mailbox = mailbox }
 
@@ -84,7 +85,7 @@ final class ReplicaTurns: Sendable {
                     mailbox.wakeConsumer()
                 }
                 let next = loop.nextWake
-                if next &+ Self.wakeSlackNanoseconds < wakeTime.load(ordering: .relaxed) {
+                if next + Self.wakeSlack < wakeTime.load(ordering: .relaxed) {
                     wakeTime.store(next, ordering: .relaxed)
                     mailbox.wakeConsumer()
                 }

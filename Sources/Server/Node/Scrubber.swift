@@ -3,6 +3,7 @@
 // Reads find damage only in the records that they need. A record that nobody reads could rot on one member after the
 // other, until no good copy is left.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
@@ -27,26 +28,25 @@ final class Scrubber: Sendable {
         var afterNextPass: ReplicaInput?
         var pinned: Result<BackendCheck, BackendError>?
         /// When a conversion may be requested again, and the wait before that; nil while none is needed.
-        var conversion: (next: UInt64, wait: UInt64)?
+        var conversion: (next: Instant, waits: Backoff)?
     }
 
-    private static let second: UInt64 = 1_000_000_000
     private static let stepBytes = 1 << 20
     /// The speed of a pass, unless `corrupt-check-time` needs more.
     private static let bytesPerSecond: UInt64 = 4 << 20
     /// The shortest time from one pass to the next, unless `corrupt-check-time` is set.
-    private static let defaultInterval = 10 * second
+    private static let defaultInterval = Duration.seconds(10)
     /// The wait before a conversion is requested again, for example after a failure on a full disk, doubles up to this.
-    private static let maxConversionWait = 300 * second
+    private static let conversionWaits = Backoff(first: .seconds(2), max: .seconds(300))
 
     private let backend: BackendThread
     private let replica: Mailbox<ReplicaInput>
-    private let interval: UInt64?
+    private let interval: Duration?
     private let signals = Mailbox<Signal>(capacity: 4)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    /// - Parameter interval: every record is verified once in this time, in nanoseconds; nil for a constant low rate.
-    init(_ backend: BackendThread, replica: Mailbox<ReplicaInput>, interval: UInt64?) {
+    /// - Parameter interval: every record is verified once in this time; nil for a constant low rate.
+    init(_ backend: BackendThread, replica: Mailbox<ReplicaInput>, interval: Duration?) {
         self.backend = backend
         self.replica = replica
         self.interval = interval
@@ -70,9 +70,9 @@ final class Scrubber: Sendable {
 
     private func run() {
         var schedule = Schedule()
-        var begun = monotonicNanoseconds()
-        while wait(until: begun &+ (interval ?? Self.defaultInterval), &schedule) {
-            begun = monotonicNanoseconds()
+        var begun = Instant.now
+        while wait(until: begun + (interval ?? Self.defaultInterval), &schedule) {
+            begun = Instant.now
             pass(&schedule)
         }
     }
@@ -94,7 +94,7 @@ final class Scrubber: Sendable {
             }
             schedule.isHurried = false
             if status.serving == .repairing { return }
-            let start = monotonicNanoseconds()
+            let start = Instant.now
             let before = scrub.byteCount
             do throws(BackendError) {
                 guard let check = try pin(&schedule) else { return }
@@ -107,8 +107,8 @@ final class Scrubber: Sendable {
             }
             let bytes = scrub.byteCount &- min(before, scrub.byteCount)
             status.scrubbedBytes.wrappingAdd(bytes, ordering: .relaxed)
-            let pause = isHurried || scrub.isFinished ? 0 : time(for: bytes)
-            guard wait(until: start &+ pause, &schedule) else { return }
+            let pause = isHurried || scrub.isFinished ? .zero : time(for: bytes)
+            guard wait(until: start + pause, &schedule) else { return }
         }
         status.scrubs.wrappingAdd(1, ordering: .relaxed)
         guard isIntact else { return }
@@ -116,12 +116,12 @@ final class Scrubber: Sendable {
         if let onSuccess { replica.post(onSuccess) }
     }
 
-    /// How long the verification of this many bytes may take, in nanoseconds.
-    private func time(for bytes: UInt64) -> UInt64 {
-        let slow = Double(bytes) / Double(Self.bytesPerSecond) * Double(Self.second)
-        guard let interval else { return UInt64(slow) }
+    /// How long the verification of this many bytes may take.
+    private func time(for bytes: UInt64) -> Duration {
+        let slow = Duration.seconds(Double(bytes) / Double(Self.bytesPerSecond))
+        guard let interval else { return slow }
         let share = Double(bytes) / Double(max(1, backend.status.backendBytes.load(ordering: .relaxed)))
-        return UInt64(min(slow, min(share, 1) * Double(interval) / 2))
+        return min(slow, interval * min(share, 1) / 2)
     }
 
     /// Pins the last commit, which only the backend thread can do. Nil after a stop.
@@ -130,21 +130,21 @@ final class Scrubber: Sendable {
             signals.post(.pinned(Result { () throws(BackendError) in try BackendCheck(backend) }))
         }
         while schedule.pinned == nil, !schedule.isStopped {
-            receive(until: monotonicNanoseconds() &+ Self.second, &schedule)
+            receive(until: Instant.now + .seconds(1), &schedule)
         }
         return try schedule.pinned.take()?.get()
     }
 
     /// Waits until the deadline or a call of `hurry`. Returns false after a stop.
-    private func wait(until deadline: UInt64, _ schedule: inout Schedule) -> Bool {
+    private func wait(until deadline: Instant, _ schedule: inout Schedule) -> Bool {
         repeat {
             convertIfDue(&schedule)
-            receive(until: min(deadline, monotonicNanoseconds() &+ Self.second / 2), &schedule)
-        } while !schedule.isStopped && !schedule.isHurried && monotonicNanoseconds() < deadline
+            receive(until: min(deadline, Instant.now + .milliseconds(500)), &schedule)
+        } while !schedule.isStopped && !schedule.isHurried && Instant.now < deadline
         return !schedule.isStopped
     }
 
-    private func receive(until deadline: UInt64, _ schedule: inout Schedule) {
+    private func receive(until deadline: Instant, _ schedule: inout Schedule) {
         if schedule.isStopped { return }
         var batch: [Signal] = []
         signals.take(into: &batch, deadline: deadline)
@@ -163,12 +163,14 @@ final class Scrubber: Sendable {
     /// A defragmentation writes the new file in the wanted format.
     private func convertIfDue(_ schedule: inout Schedule) {
         guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.conversion = nil }
-        let now = monotonicNanoseconds()
-        guard now >= schedule.conversion?.next ?? 0, !backend.status.isDefragmenting.load(ordering: .relaxed),
+        let now = Instant.now
+        guard now >= schedule.conversion?.next ?? .distantPast,
+            !backend.status.isDefragmenting.load(ordering: .relaxed),
             !backend.status.isDamaged.load(ordering: .relaxed), replica.offer(.defragment(ConversionWaiter()))
         else { return }
-        let wait = min(2 * (schedule.conversion?.wait ?? Self.second), Self.maxConversionWait)
-        schedule.conversion = (now &+ wait, wait)
+        var waits = schedule.conversion?.waits ?? Self.conversionWaits
+        let wait = waits.next()
+        schedule.conversion = (now + wait, waits)
     }
 }
 

@@ -2,6 +2,7 @@
 // the `authenticate` command is applied. They are kept in memory only: after a restart, clients log in again, as with
 // etcd's simple tokens.
 
+import MoonraftBase
 import MoonraftStateMachine
 import Synchronization
 
@@ -9,17 +10,17 @@ import Synchronization
 package final class SessionTokens: Sendable {
     private let sessions: Mutex<ExpiringTokens<AuthName>>
 
-    /// - Parameter lifetimeNanoseconds: how long an unused token stays valid (etcd's `auth-token-ttl`).
-    package init(lifetimeNanoseconds: UInt64) {
-        sessions = Mutex(ExpiringTokens(lifetimeNanoseconds: lifetimeNanoseconds))
+    /// - Parameter lifetime: how long an unused token stays valid (etcd's `auth-token-ttl`).
+    package init(lifetime: Duration) {
+        sessions = Mutex(ExpiringTokens(lifetime: lifetime))
     }
 
     /// The user of a token; nil when the token is not valid. Restarts the token's lifetime.
-    package func user(of token: [UInt8], now: UInt64 = monotonicNanoseconds()) -> AuthName? {
+    package func user(of token: [UInt8], now: Instant = Instant.now) -> AuthName? {
         sessions.withLock { $0.use(token, now: now) }
     }
 
-    package func add(_ token: String, user: AuthName, now: UInt64 = monotonicNanoseconds()) {
+    package func add(_ token: String, user: AuthName, now: Instant = Instant.now) {
         sessions.withLock { $0.add([UInt8](token.utf8), user, now: now) }
     }
 

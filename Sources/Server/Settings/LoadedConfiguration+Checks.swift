@@ -2,6 +2,7 @@
 // `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
 
 import Glibc
+import MoonraftBase
 import MoonraftDNS
 import MoonraftTOML
 import MoonraftText
@@ -113,7 +114,7 @@ extension LoadedConfiguration {
         let heartbeat = configuration.raft.heartbeatInterval
         let election = configuration.raft.electionTimeout
         guard election >= heartbeat * 5 else {
-            let milliseconds = (election.wholeNanoseconds / 1_000_000, heartbeat.wholeNanoseconds / 1_000_000)
+            let milliseconds = (election.wholeMilliseconds, heartbeat.wholeMilliseconds)
             throw failure(
                 origin(of: "raft.election-timeout") == .standard ? "raft.heartbeat-interval" : "raft.election-timeout",
                 """

@@ -3,6 +3,7 @@
 // A single writer needs no atomic read-modify-write. A relaxed load and store compile to plain moves, so counting
 // on the hot path is as cheap as an ordinary increment, without a data race.
 
+import MoonraftBase
 import Synchronization
 
 /// A fixed number of 64-bit counters with one writing thread.
@@ -72,7 +73,8 @@ package final class DurationHistogram: Sendable {
     }
 
     /// Counts one duration. Only the owning thread may call this.
-    package func observe(nanoseconds: UInt64) {
+    package func observe(_ duration: Duration) {
+        let nanoseconds = UInt64(clamping: duration.wholeNanoseconds)
         var index = 0
         while index < boundsNanoseconds.count && nanoseconds > boundsNanoseconds[index] {
             index += 1

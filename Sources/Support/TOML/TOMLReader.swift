@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftText
 
 /// Reads one table of a document. Unknown keys and wrong types are errors, and every error names its

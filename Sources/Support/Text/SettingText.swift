@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftBase
 
 /// The text forms of durations, sizes, numbers and Booleans: how settings are written and printed.
 package enum SettingText {
@@ -129,13 +130,5 @@ package enum SettingText {
         guard !overflow, product % scale == 0 else { return nil }
         let (sum, sumOverflow) = result.addingReportingOverflow(product / scale)
         return sumOverflow ? nil : sum
-    }
-}
-
-extension Duration {
-    /// The whole nanoseconds of this duration; settings are bounded far below where this could overflow.
-    package var wholeNanoseconds: Int64 {
-        let (seconds, attoseconds) = components
-        return seconds &* 1_000_000_000 &+ attoseconds / 1_000_000_000
     }
 }

@@ -1,5 +1,6 @@
 // A connection that a peer has dialled. After the handshake it carries messages, a snapshot or a query.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import NIOCore
@@ -33,7 +34,7 @@ final class AcceptedConnection: PeerConnectionOwner {
     private var state = State.handshaking
     let acceptedAt = NIODeadline.now()
     /// The peer's id, known after the handshake.
-    private(set) var peerID: NodeID?
+    private(set) var peerID: MemberID?
     /// Identifies the run of the peer's process.
     private(set) var run: UInt64 = 0
     /// Since when the peer has not been a member; nil while it is one.
@@ -77,7 +78,7 @@ final class AcceptedConnection: PeerConnectionOwner {
             let message = try PeerMessage(decoding: payload)
             guard message.from == peerID, message.to == context.identity.memberID else {
                 return violation(
-                    "message from \(hex(message.from)) to \(hex(message.to)) on the connection of \(hex(peerID ?? 0))",
+                    "message from \(message.from) to \(message.to) on the connection of \(peerID ?? 0)",
                     connection)
             }
             if case .raft(let raft) = message, case .snapshot = raft.body {
@@ -282,7 +283,7 @@ final class AcceptedConnection: PeerConnectionOwner {
         context.inbox.receivedHello(hello.sender)
     }
 
-    private func reject(_ rejection: Rejection, purpose: PeerPurpose, _ sender: NodeID) {
+    private func reject(_ rejection: Rejection, purpose: PeerPurpose, _ sender: MemberID) {
         let response = Hello(
             purpose: purpose, sender: context.identity, targetID: sender, rejection: rejection)
         if rejection.code?.concernsData == true {
@@ -340,7 +341,7 @@ final class AcceptedConnection: PeerConnectionOwner {
         reject(
             Rejection(
                 code: .removed,
-                message: PeerAdmission.removalText("member \(hex(peerID))", context.identity)),
+                message: PeerAdmission.removalText("member \(peerID)", context.identity)),
             purpose: .messages, peerID)
     }
 
@@ -361,7 +362,7 @@ final class AcceptedConnection: PeerConnectionOwner {
             // If the network or the other side ended the connection, the link to this peer breaks as well and
             // reports it.
             if connection.isClosedHere, !context.isClosed {
-                context.note(.warning, "closed the connection from member \(hex(peerID ?? 0)): \(reason)")
+                context.note(.warning, "closed the connection from member \(peerID ?? 0): \(reason)")
             }
         case .control: deliver()
         case .snapshot(let receiver): receiver.closed(reason)

@@ -4,6 +4,7 @@
 // Priorities on one connection would not be enough. The data also waits in the kernel, in proxies, and behind each
 // lost segment.
 
+import MoonraftBase
 import MoonraftRaftCore
 import NIOCore
 
@@ -21,12 +22,12 @@ final class ControlLink: PeerConnectionOwner {
     /// So many failed attempts in a row are logged.
     private static let reportedFailures = 5
 
-    private let id: NodeID
+    private let id: MemberID
     private let url: String
     private let counters: PeerCounters
     private let context: PeerContext
     private var state = State.waiting(until: .distantPast)
-    private var failures = 0
+    private lazy var backoff = context.retryBackoff
     private var pinger = Pinger()
 
     /// The first `sweep` dials.
@@ -99,10 +100,9 @@ final class ControlLink: PeerConnectionOwner {
     }
 
     private func retry(_ reason: String) {
-        state = .waiting(until: .now() + context.retryDelay(failures: failures))
-        failures = min(failures + 1, 32)
-        guard failures == Self.reportedFailures else { return }
-        context.note(.warning, "no control connection to member \(hex(id)): \(reason); heartbeats wait behind data")
+        state = .waiting(until: .now() + TimeAmount(backoff.next()))
+        guard backoff.failures == Self.reportedFailures else { return }
+        context.note(.warning, "no control connection to member \(id): \(reason); heartbeats wait behind data")
     }
 
     // MARK: Frames
@@ -123,9 +123,9 @@ final class ControlLink: PeerConnectionOwner {
             let message = (try? Hello(decoding: payload, isRejection: true))?.rejection?.message
             connection.close("refused: \(printable(message ?? ""))")
         case (.pong, .open):
-            guard let nanoseconds = pinger.pong(payload, at: .now()) else { return }
-            failures = 0
-            counters.roundTrip.observe(nanoseconds: nanoseconds)
+            guard let roundTrip = pinger.pong(payload, at: .now()) else { return }
+            backoff.reset()
+            counters.roundTrip.observe(roundTrip)
         default: connection.close("unexpected frame of kind \(kind)")
         }
     }

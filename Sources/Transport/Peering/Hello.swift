@@ -4,6 +4,7 @@
 //   offset 6   protocol version, 2 bytes little endian, currently 1
 //   offset 8   the message `Hello` of proto/formats/peer.proto
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftReplica
@@ -90,7 +91,7 @@ struct Hello: Equatable {
 
     var purpose: PeerPurpose
     var sender: PeerIdentity
-    var targetID: NodeID
+    var targetID: MemberID
     var members: [Member] = []
     var rejection: Rejection?
 
@@ -102,7 +103,7 @@ struct Hello: Equatable {
     private var proto: Format_Hello {
         var hello = Format_Hello()
         hello.purpose = purpose.rawValue
-        hello.targetID = targetID
+        hello.targetID = targetID.rawValue
         hello.members = members.map(\.proto)
         hello.knowsLeader = hasLeader
         hello.rejectionCode = rejection?.code?.rawValue ?? 0
@@ -140,7 +141,7 @@ extension Hello {
         else { throw .malformed }
         let rejection = Rejection(code: RejectionCode(rawValue: hello.rejectionCode), message: hello.rejectionMessage)
         self.init(
-            purpose: purpose, sender: sender, targetID: hello.targetID, members: members,
+            purpose: purpose, sender: sender, targetID: MemberID(hello.targetID), members: members,
             rejection: isRejection ? rejection : nil, hasLeader: hello.knowsLeader)
     }
 }
@@ -152,7 +153,7 @@ extension PeerIdentity {
             [hello.plugins, hello.feeds, hello.rates, hello.backups].allSatisfy({ $0.count <= Hello.maxPlugins })
         else { return nil }
         self.init(
-            clusterID: hello.clusterID, memberID: hello.memberID, name: hello.name, peerURLs: hello.peerUrls,
+            clusterID: hello.clusterID, memberID: MemberID(hello.memberID), name: hello.name, peerURLs: hello.peerUrls,
             productVersion: hello.productVersion, lowestVersion: hello.lowestVersion, clusterToken: hello.clusterToken,
             plugins: hello.plugins)
         feeds = hello.feeds
@@ -165,7 +166,7 @@ extension PeerIdentity {
 
     fileprivate func write(to hello: inout Format_Hello) {
         hello.clusterID = clusterID
-        hello.memberID = memberID
+        hello.memberID = memberID.rawValue
         hello.name = name
         hello.peerUrls = peerURLs
         hello.productVersion = productVersion

@@ -1,6 +1,7 @@
 // Decides who may connect. It is a pure function. Both sides check: the acceptor checks the hello, and the dialler
 // checks the welcome. A foreign process at a member's URL therefore does no harm.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -8,10 +9,10 @@ import MoonraftStateMachine
 /// The other members that a member knows.
 struct PeerDirectory {
     /// The hosts in the peer URLs of each member.
-    private let hosts: [NodeID: [String]]
-    let removed: Set<NodeID>
+    private let hosts: [MemberID: [String]]
+    let removed: Set<MemberID>
 
-    init(_ members: [Member] = [], removed: Set<NodeID> = []) {
+    init(_ members: [Member] = [], removed: Set<MemberID> = []) {
         hosts = Dictionary(
             members.map { ($0.id, Self.hosts(in: $0.peerURLs)) },
             uniquingKeysWith: { first, _ in first })
@@ -20,9 +21,9 @@ struct PeerDirectory {
 
     static func hosts(in urls: [String]) -> [String] { urls.compactMap { PeerEndpoint(url: $0)?.host } }
 
-    func hasMember(_ id: NodeID) -> Bool { hosts[id] != nil }
+    func hasMember(_ id: MemberID) -> Bool { hosts[id] != nil }
 
-    func hosts(of id: NodeID) -> [String] { hosts[id] ?? [] }
+    func hosts(of id: MemberID) -> [String] { hosts[id] ?? [] }
 
     var allHosts: [String] { hosts.values.flatMap { $0 } }
 }
@@ -45,7 +46,7 @@ enum PeerAdmission {
         guard hello.targetID == own.memberID else {
             throw Rejection(
                 code: .targetMismatch,
-                message: "\(peer.description) wants to reach member \(hex(hello.targetID)), this is \(own.description)")
+                message: "\(peer.description) wants to reach member \(hello.targetID), this is \(own.description)")
         }
         // This member may have been offline while the peer was added. The peer may then be the only member that can
         // send it the entry that says so, so the peer must be admitted. Raft needs no list of senders: the log decides
@@ -54,7 +55,7 @@ enum PeerAdmission {
             throw Rejection(
                 code: .unknownMember,
                 message: """
-                    \(peer.description) is not a member of the cluster \(hex(own.clusterID)) as far as \
+                    \(peer.description) is not a member of the cluster \(own.clusterID.hexadecimal) as far as \
                     \(own.description) knows
                     """)
         }
@@ -94,12 +95,12 @@ enum PeerAdmission {
 
     /// The message for a removed member.
     static func removalText(_ member: String, _ own: PeerIdentity) -> String {
-        "\(member) was removed from the cluster \(hex(own.clusterID)); reported by \(own.description)"
+        "\(member) was removed from the cluster \(own.clusterID.hexadecimal); reported by \(own.description)"
     }
 
     /// Checks an acceptor's welcome.
     static func dialler(
-        _ welcome: Hello, target: NodeID, own: PeerIdentity
+        _ welcome: Hello, target: MemberID, own: PeerIdentity
     ) throws(Rejection) {
         let peer = welcome.sender
         try versions(peer, own)
@@ -107,7 +108,7 @@ enum PeerAdmission {
         guard peer.memberID == target else {
             throw Rejection(
                 code: .targetMismatch,
-                message: "\(peer.description) responds in place of member \(hex(target))")
+                message: "\(peer.description) responds in place of member \(target)")
         }
     }
 
@@ -129,8 +130,8 @@ enum PeerAdmission {
     private static func cluster(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Rejection) {
         guard peer.clusterID != own.clusterID else { return }
         var text = """
-            cluster id mismatch: \(peer.description) has cluster \(hex(peer.clusterID)), this member \
-            (\(own.name)) has \(hex(own.clusterID))
+            cluster id mismatch: \(peer.description) has cluster \(peer.clusterID.hexadecimal), this member \
+            (\(own.name)) has \(own.clusterID.hexadecimal)
             """
         if peer.clusterToken != own.clusterToken {
             text += "; the cluster tokens are \"\(printable(peer.clusterToken))\" and \"\(own.clusterToken)\""

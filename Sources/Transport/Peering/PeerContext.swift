@@ -1,6 +1,7 @@
 // What all connections of the transport share: settings, this member's identity, the membership, and the host's
 // callbacks.
 
+import MoonraftBase
 import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftReplica
@@ -48,12 +49,9 @@ final class PeerContext {
 
     // MARK: Dialling
 
-    func retryDelay(failures: Int) -> TimeAmount {
-        let least = max(1, configuration.retryMinimum.nanoseconds)
-        let most = max(least, configuration.retryMaximum.nanoseconds)
-        let factor = Int64(1) << Int64(min(failures, 20))
-        let (product, overflow) = least.multipliedReportingOverflow(by: factor)
-        return .nanoseconds(overflow ? most : min(product, most))
+    /// The pauses between the attempts to reach a peer.
+    var retryBackoff: Backoff {
+        Backoff(first: Duration(configuration.retryMinimum), max: Duration(configuration.retryMaximum))
     }
 
     func dial(_ url: String) -> EventLoopFuture<PeerConnection>.Isolated {
@@ -61,7 +59,7 @@ final class PeerContext {
     }
 
     /// Sends the dialler's first frame.
-    func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
+    func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: MemberID) {
         var hello = Hello(purpose: purpose, sender: identity, targetID: target)
         hello.hasLeader = inbox.lookup().hasLeader
         connection.send(.hello, hello.encoded())
@@ -69,7 +67,7 @@ final class PeerContext {
 
     /// Checks the response of the dialled member.
     func admit(
-        welcome payload: UnsafeRawBufferPointer, from target: NodeID
+        welcome payload: UnsafeRawBufferPointer, from target: MemberID
     ) throws(Rejection) {
         let welcome: Hello
         do throws(HelloError) {

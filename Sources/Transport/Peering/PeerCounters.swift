@@ -1,12 +1,13 @@
 // Counters for one peer, used by the metrics `etcd_network_*`. Two threads write, each to its own cells. Any thread
 // reads.
 
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftRaftCore
 
 /// The counters of one peer.
 package final class PeerCounters: Sendable {
-    package let id: NodeID
+    package let id: MemberID
 
     /// The event loop writes these.
     package enum Cell: Int, CaseIterable, Sendable {
@@ -28,7 +29,7 @@ package final class PeerCounters: Sendable {
     package let snapshotReceive = DurationHistogram(
         HistogramBuckets(start: 0.1, factor: 2, count: 10))
 
-    init(id: NodeID) { self.id = id }
+    init(id: MemberID) { self.id = id }
 
     /// Messages that were not sent because there was no connection, the queue was full or they were too large.
     package var sentFailures: UInt64 { dropped[0] }

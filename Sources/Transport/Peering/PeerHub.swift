@@ -1,6 +1,7 @@
 // The parts of the transport that run on its event loop: links, accepted connections, running snapshot transfers,
 // the membership, and the timer that ends operations that take too long.
 
+import MoonraftBase
 import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftReplica
@@ -10,24 +11,24 @@ import NIOCore
 /// Used only on `loop`.
 final class PeerHub {
     let context: PeerContext
-    private var links: [NodeID: PeerLink] = [:]
+    private var links: [MemberID: PeerLink] = [:]
     /// The other members, as far as this member has applied the log.
     private var members: [Member] = []
     /// Connected peers that were added while this member was offline (`PeerAdmission`). They are treated like members until
     /// the log lists them.
-    private var newcomers: [NodeID: PeerIdentity] = [:]
+    private var newcomers: [MemberID: PeerIdentity] = [:]
     private var accepted: [ObjectIdentifier: AcceptedConnection] = [:]
     /// For each peer, the connection on which it sends its messages.
-    private var senders: [NodeID: AcceptedConnection] = [:]
+    private var senders: [MemberID: AcceptedConnection] = [:]
     private var outgoingSnapshots: [UInt64: SnapshotSender] = [:]
     private var lastTransfer: UInt64 = 0
     /// Accepted connections whose Hello the host has not decided on yet, by handshake number.
     private var undecided: [UInt64: AcceptedConnection] = [:]
     private var lastHandshake: UInt64 = 0
     /// Processes that sent a Hello while another process with their id was connected, and when each first did so.
-    private var rivals: [NodeID: (run: UInt64, since: NIODeadline)] = [:]
+    private var rivals: [MemberID: (run: UInt64, since: NIODeadline)] = [:]
     /// The last logged rejection of each member whose data do not match. Each rejection is logged once.
-    private var loggedRejections: [NodeID: RejectionCode] = [:]
+    private var loggedRejections: [MemberID: RejectionCode] = [:]
     /// Only one snapshot arrives at a time. The receiver clears this when its transfer has ended.
     var incomingSnapshot: SnapshotReceiver? {
         didSet { partialSnapshotUnusedSince = incomingSnapshot == nil ? .now() : nil }
@@ -51,7 +52,7 @@ final class PeerHub {
 
     // MARK: Membership
 
-    func setMembers(_ members: [Member], removed: Set<NodeID>) {
+    func setMembers(_ members: [Member], removed: Set<MemberID>) {
         self.members = members.filter { $0.id != context.identity.memberID && !removed.contains($0.id) }
         let known = removed.union(self.members.map(\.id))
         newcomers = newcomers.filter { id, peer in
@@ -75,7 +76,7 @@ final class PeerHub {
     }
 
     /// Keeps a link to each member and newcomer, and ends the others.
-    private func connect(removed: Set<NodeID>) {
+    private func connect(removed: Set<MemberID>) {
         guard !context.isClosed else { return }
         let now = NIODeadline.now()
         let others = members + newcomers.values.map(\.asMember)
@@ -111,12 +112,12 @@ final class PeerHub {
         }
     }
 
-    func name(_ id: NodeID) -> MemberName { links[id]?.name ?? MemberName(id: id, name: "") }
+    func name(_ id: MemberID) -> MemberName { links[id]?.name ?? MemberName(id: id, name: "") }
 
-    func counters(_ id: NodeID) -> PeerCounters? { links[id]?.counters }
+    func counters(_ id: MemberID) -> PeerCounters? { links[id]?.counters }
 
     /// The connection on which a peer sends its messages.
-    func sender(_ id: NodeID) -> AcceptedConnection? { senders[id] }
+    func sender(_ id: MemberID) -> AcceptedConnection? { senders[id] }
 
     // MARK: Accepting
 
@@ -178,7 +179,7 @@ final class PeerHub {
     }
 
     /// Logs a rejection because of a member's data. Logs it once, until the member has been accepted again.
-    func noteRejection(of peer: NodeID, _ rejection: Rejection) {
+    func noteRejection(of peer: MemberID, _ rejection: Rejection) {
         guard loggedRejections[peer] != rejection.code else { return }
         loggedRejections[peer] = rejection.code
         context.note(.error, rejection.message)
@@ -217,7 +218,7 @@ final class PeerHub {
     func sendSnapshot(_ request: OutgoingSnapshot) {
         let id = request.message.to
         func reject(_ reason: String) {
-            context.note(.warning, "no snapshot is sent to member \(hex(id)): \(reason)")
+            context.note(.warning, "no snapshot is sent to member \(id): \(reason)")
             request.completion(.failed)
         }
         guard !context.isClosed else { return reject("the transport is closing") }

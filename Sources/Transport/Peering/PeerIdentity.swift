@@ -1,5 +1,6 @@
 // How a member identifies itself. Pure values.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -9,7 +10,7 @@ import MoonraftText
 package struct PeerIdentity: Sendable, Equatable {
     /// 0 while unknown, for a joining member that looks up the cluster.
     package var clusterID: UInt64
-    package var memberID: NodeID
+    package var memberID: MemberID
     package var name: String
     package var peerURLs: [String]
     package var productVersion: String
@@ -35,7 +36,7 @@ package struct PeerIdentity: Sendable, Equatable {
     package var asksToJoin = false
 
     package init(
-        clusterID: UInt64, memberID: NodeID, name: String, peerURLs: [String],
+        clusterID: UInt64, memberID: MemberID, name: String, peerURLs: [String],
         productVersion: String, lowestVersion: String, clusterToken: String = "",
         plugins: [String] = []
     ) {
@@ -62,7 +63,7 @@ package struct PeerIdentity: Sendable, Equatable {
     var description: String {
         let urls = peerURLs.prefix(4).map { printable($0) }.joined(separator: ",")
         let place = urls.isEmpty ? "" : " at \(urls)"
-        return "member \(hex(memberID)) (\(printable(name)))\(place)"
+        return "member \(memberID) (\(printable(name)))\(place)"
     }
 }
 
@@ -99,9 +100,6 @@ struct ReleaseVersion: Comparable {
         left.numbers.lexicographicallyPrecedes(right.numbers)
     }
 }
-
-/// An id in etcd's format.
-func hex(_ id: UInt64) -> String { String(id, radix: 16) }
 
 /// A peer's text for a log line: at most 200 characters, with control characters replaced.
 func printable(_ text: String) -> String {

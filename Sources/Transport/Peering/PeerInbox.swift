@@ -1,5 +1,6 @@
 // The calls from the transport to its host.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 
@@ -10,24 +11,24 @@ package enum PeerNoteLevel: Sendable, Equatable { case info, warning, error }
 package protocol PeerInbox: AnyObject, Sendable {
     /// Handles the messages of one read, in the order in which they were sent. `from` is the authenticated sender
     /// and the sender of every message; `to` is always this member.
-    func received(_ messages: [PeerMessage], from: NodeID)
+    func received(_ messages: [PeerMessage], from: MemberID)
     /// A part of a message has arrived. Called at most once per `PeerConfiguration.signOfLifeInterval` and peer.
-    func receiving(from id: NodeID)
+    func receiving(from id: MemberID)
     /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
     /// `PeerTransport.respond`.
     func introduced(_ hello: PeerHello)
     /// From now on, messages can be sent to this peer.
-    func peerReachable(_ id: NodeID)
+    func peerReachable(_ id: MemberID)
     /// The last messages are probably lost, and no message gets through until `peerReachable`. This is the initial
     /// state of every member.
-    func peerUnreachable(_ id: NodeID)
+    func peerUnreachable(_ id: MemberID)
     /// Returns what is wrong with the file of a snapshot that has arrived; nil when the host may install it. This alone is
     /// called on the transport's disk thread, and may take as long as reading the file.
     func verifySnapshot(_ message: Message, file: String) -> String?
     /// For metrics: how long a received snapshot took in all, and its sync.
-    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64)
+    func snapshotSaved(took: Duration, syncTime: Duration)
     /// A snapshot has arrived completely and is durable in `file`. The host owns the file from now on.
-    func snapshotArrived(_ message: Message, file: String, from: NodeID)
+    func snapshotArrived(_ message: Message, file: String, from: MemberID)
     /// Handles a member's description of itself. Called when it connects and again when its plugins have changed.
     func receivedHello(_ peer: PeerIdentity)
     /// Reports a log event for the log and the metrics.

@@ -1,5 +1,6 @@
 // The connection that this member dials to a peer and uses for its own messages.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -18,14 +19,13 @@ final class PeerLink: PeerConnectionOwner {
         case stopped
     }
 
-    let id: NodeID
+    let id: MemberID
     let counters: PeerCounters
     private let context: PeerContext
     private(set) var addresses: PeerURLs
     private(set) var name: MemberName
     private var state = State.waiting(nil)
-    /// The number of failed attempts in a row.
-    private var failures = 0
+    private lazy var backoff = context.retryBackoff
     private var openedAt = NIODeadline.now()
     /// Since when there has been no connection.
     private var downSince = NIODeadline.now()
@@ -74,7 +74,7 @@ final class PeerLink: PeerConnectionOwner {
     func hurry() {
         guard case .waiting(let task) = state else { return }
         task?.cancel()
-        failures = 0
+        backoff.reset()
         start()
     }
 
@@ -146,7 +146,7 @@ final class PeerLink: PeerConnectionOwner {
         guard kind != reportedRejection else { return }
         reportedRejection = kind
         isReportedDown = true
-        context.note(.warning, "no connection to member \(hex(id)): \(rejection.message); trying again")
+        context.note(.warning, "no connection to member \(id): \(rejection.message); trying again")
         if let etcdLine { context.inbox.report(.etcdLine(etcdLine)) }
     }
 
@@ -163,14 +163,13 @@ final class PeerLink: PeerConnectionOwner {
         if !isReportedDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
             isReportedDown = true
             context.inbox.report(
-                .peerMissing(name, reason: trouble, since: UInt64(max(0, (now - downSince).nanoseconds))))
+                .peerMissing(name, reason: trouble, since: Duration(now - downSince)))
         }
         if !reportedUnreachable {
             reportedUnreachable = true
             context.inbox.peerUnreachable(id)
         }
-        let wait = context.retryDelay(failures: failures)
-        failures = min(failures + 1, 32)
+        let wait = TimeAmount(backoff.next())
         let task = context.loop.assumeIsolated().scheduleTask(in: wait) { [self] in start() }
         state = .waiting(task)
     }
@@ -208,7 +207,7 @@ final class PeerLink: PeerConnectionOwner {
         if isReportedDown {
             isReportedDown = false
             context.inbox.report(
-                .peerBack(name, after: UInt64(max(0, (openedAt - downSince).nanoseconds))))
+                .peerBack(name, after: Duration(openedAt - downSince)))
         }
         reportedRejection = nil
         pinger = Pinger()
@@ -256,10 +255,10 @@ final class PeerLink: PeerConnectionOwner {
     }
 
     private func receivedPong(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        guard let nanoseconds = pinger.pong(payload, at: .now()) else { return }
+        guard let roundTrip = pinger.pong(payload, at: .now()) else { return }
         context.queues.confirmed(id, bytes: bytesBeforePing)
         // Here a ping also measures the data before it, so the control connection has the better figure.
-        if control?.isOpen != true { counters.roundTrip.observe(nanoseconds: nanoseconds) }
+        if control?.isOpen != true { counters.roundTrip.observe(roundTrip) }
         if needsConfirmation { ping(connection, now: .now()) }
     }
 
@@ -291,7 +290,7 @@ final class PeerLink: PeerConnectionOwner {
             lost()
             // Two processes with the same id replace each other's connection again and again. Keep the delay
             // between attempts in that case.
-            if openedAt + context.configuration.retryMaximum <= .now() { failures = 0 }
+            if openedAt + context.configuration.retryMaximum <= .now() { backoff.reset() }
             downSince = .now()
             if retiredAt == nil {
                 isReportedDown = true
@@ -379,7 +378,7 @@ final class PeerLink: PeerConnectionOwner {
         case .open(let connection):
             if !reportedDrops, counters.sentFailures > failuresAtOpen {
                 reportedDrops = true
-                context.note(.warning, "messages to member \(hex(id)) are dropped: the connection does not keep up")
+                context.note(.warning, "messages to member \(id) are dropped: the connection does not keep up")
             }
             let timeout = context.configuration.pingTimeout
             if pinger.hasTimedOut(at: now, lastReadAt: connection.lastReadAt, timeout: timeout) {

@@ -1,5 +1,6 @@
 // Messages that wait for the peers' sockets. The replica's turns add them, and the event loop removes them.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import NIOConcurrencyHelpers
@@ -29,7 +30,7 @@ final class PeerQueues: Sendable {
     }
 
     fileprivate struct State {
-        var queues: [NodeID: Queue] = [:]
+        var queues: [MemberID: Queue] = [:]
         var isScheduled = false
     }
 
@@ -69,12 +70,12 @@ final class PeerQueues: Sendable {
     func beginTaking() { state.withLockedValue { $0.isScheduled = false } }
 
     /// Takes all waiting messages of one peer.
-    func take(_ id: NodeID) -> [Queued] {
+    func take(_ id: MemberID) -> [Queued] {
         state.withLockedValue { $0.queues[id]?.takeWaiting() ?? [] }
     }
 
     /// Releases the room of messages that have been encoded.
-    func encoded(_ id: NodeID, messages: Int, bytes: Int) {
+    func encoded(_ id: MemberID, messages: Int, bytes: Int) {
         state.withLockedValue { state in
             state.queues[id]?.messages -= messages
             state.queues[id]?.bytes -= bytes
@@ -83,7 +84,7 @@ final class PeerQueues: Sendable {
     }
 
     /// Records that the peer has read this many of the encoded bytes.
-    func confirmed(_ id: NodeID, bytes: Int) {
+    func confirmed(_ id: MemberID, bytes: Int) {
         state.withLockedValue { state in
             state.queues[id]?.unconfirmedBytes -= bytes
             state.queues[id]?.isLate = false
@@ -91,10 +92,10 @@ final class PeerQueues: Sendable {
     }
 
     /// Until the next confirmation, the peer has a backlog whatever its size.
-    func confirmationIsLate(_ id: NodeID) { state.withLockedValue { $0.queues[id]?.isLate = true } }
+    func confirmationIsLate(_ id: MemberID) { state.withLockedValue { $0.queues[id]?.isLate = true } }
 
     /// Takes all messages for the control connection of one peer.
-    func takeControl(_ id: NodeID) -> [Queued] {
+    func takeControl(_ id: MemberID) -> [Queued] {
         state.withLockedValue { state in
             guard let taken = state.queues[id]?.control, !taken.isEmpty else { return [] }
             state.queues[id]?.control = []
@@ -103,7 +104,7 @@ final class PeerQueues: Sendable {
     }
 
     /// Starts or ends the use of a peer's control connection. Messages that wait for it count as failed.
-    func setControl(_ id: NodeID, isOpen: Bool) {
+    func setControl(_ id: MemberID, isOpen: Bool) {
         state.withLockedValue { state in
             guard let queue = state.queues[id] else { return }
             queue.counters.addDropped(queue.control?.count ?? 0)
@@ -115,13 +116,13 @@ final class PeerQueues: Sendable {
         state.withLockedValue { $0.queues[counters.id] = Queue(counters: counters) }
     }
 
-    func remove(_ id: NodeID) { state.withLockedValue { $0.queues[id] = nil } }
+    func remove(_ id: MemberID) { state.withLockedValue { $0.queues[id] = nil } }
 
     /// From now on, messages to this peer are queued.
-    func open(_ id: NodeID) { state.withLockedValue { $0.queues[id]?.isOpen = true } }
+    func open(_ id: MemberID) { state.withLockedValue { $0.queues[id]?.isOpen = true } }
 
     /// From now on, messages to this peer are dropped. All waiting messages count as failed.
-    func close(_ id: NodeID) {
+    func close(_ id: MemberID) {
         state.withLockedValue { state in
             guard let queue = state.queues[id] else { return }
             queue.counters.addDropped(queue.messages + (queue.control?.count ?? 0))

@@ -1,6 +1,7 @@
 // The interface of the peer transport, for any thread. The work is done on one event loop (PeerHub.swift).
 // docs/internals/peer-protocol.md describes the protocol.
 
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -87,7 +88,7 @@ package final class PeerTransport: Sendable {
 
     /// Sets the members, with or without this one, and the ids that were removed permanently. Dials new members.
     /// Removed ones stay connected for a short time, so that they can learn of their removal.
-    package func setMembers(_ members: [Member], removed: Set<NodeID>) {
+    package func setMembers(_ members: [Member], removed: Set<MemberID>) {
         withHub { hub in hub.setMembers(members, removed: removed) }
     }
 
@@ -103,7 +104,7 @@ package final class PeerTransport: Sendable {
     }
 
     /// Closes the connection on which a peer sends its messages. The peer then dials again.
-    package func disconnect(_ peer: NodeID) {
+    package func disconnect(_ peer: MemberID) {
         withHub { hub in hub.sender(peer)?.connection?.close("it has another history") }
     }
 

@@ -24,10 +24,10 @@ struct Pinger {
         return littleEndianBytes(now.uptimeNanoseconds)
     }
 
-    /// Returns the round-trip time in nanoseconds, if the pong responds to the ping in flight.
-    mutating func pong(_ payload: UnsafeRawBufferPointer, at now: NIODeadline) -> UInt64? {
+    /// Returns the round-trip time, if the pong responds to the ping in flight.
+    mutating func pong(_ payload: UnsafeRawBufferPointer, at now: NIODeadline) -> Duration? {
         guard let sent = sentAt, payload.elementsEqual(littleEndianBytes(sent.uptimeNanoseconds)) else { return nil }
         sentAt = nil
-        return UInt64(max(0, (now - sent).nanoseconds))
+        return Duration(now - sent)
     }
 }

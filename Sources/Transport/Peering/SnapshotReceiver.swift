@@ -122,16 +122,15 @@ final class SnapshotReceiver {
         guard case .finishing = state, !context.isClosed else { return }
         switch result {
         case .success(let path):
-            let nanoseconds = (NIODeadline.now() - startedAt).nanoseconds
-            counters?.snapshotReceive.observe(nanoseconds: UInt64(max(0, nanoseconds)))
-            context.inbox.snapshotSaved(
-                nanoseconds: UInt64(max(0, nanoseconds)), syncNanoseconds: UInt64(max(0, syncTime.nanoseconds)))
+            let took = Duration(NIODeadline.now() - startedAt)
+            counters?.snapshotReceive.observe(took)
+            context.inbox.snapshotSaved(took: took, syncTime: Duration(syncTime))
             end(succeeded: true)
             if case .snapshot(let metadata) = message.body {
                 context.inbox.report(
                     .snapshotReceived(
                         from: sender, index: metadata.index, bytes: length,
-                        took: UInt64(max(0, nanoseconds))))
+                        took: took))
             }
             // Report it even if the sender is gone, because the snapshot is complete and useful.
             context.inbox.snapshotArrived(message, file: path, from: sender.id)
@@ -165,13 +164,13 @@ final class SnapshotReceiver {
     func endIfOutdated(by messages: [PeerMessage]) {
         guard case .streaming(let snapshot, _) = state else { return }
         for case .raft(let message) in messages where message.isFromLeader && message.term > snapshot.term {
-            return interrupt("member \(hex(message.from)) leads in term \(message.term)")
+            return interrupt("member \(message.from) leads in term \(message.term)")
         }
     }
 
     /// Ends the transfer if its sender begins another one while this one is silent. The sender has then given up this
     /// connection, and the network has not reported that.
-    func endIfAbandoned(by peer: NodeID) {
+    func endIfAbandoned(by peer: MemberID) {
         guard peer == sender.id, backlog == 0,
             connection.lastReadAt + context.configuration.snapshotTakeoverSilence <= .now()
         else { return }
@@ -189,7 +188,7 @@ final class SnapshotReceiver {
 
     private func fail(_ reason: String, keepsFile: Bool = false) {
         if case .ended = state { return }
-        context.note(.warning, "the snapshot from member \(hex(sender.id)) failed: \(reason)")
+        context.note(.warning, "the snapshot from member \(sender.id) failed: \(reason)")
         context.disk.submit { [file] _ in keepsFile ? file.value.close() : file.value.discard() }
         end(succeeded: false)
         connection.sendLast(.snapshotResult, [1] + Array(reason.utf8), reason: reason)

@@ -62,7 +62,7 @@ final class SnapshotSender: PeerConnectionOwner {
         file = Handover(OutgoingFile(source: request.source, chunkBytes: context.configuration.snapshotChunkBytes))
     }
 
-    private var target: String { "the snapshot to member \(hex(message.to))" }
+    private var target: String { "the snapshot to member \(message.to)" }
 
     func start() {
         counters.set(.snapshotsSending, counters[.snapshotsSending] &+ 1)
@@ -258,8 +258,7 @@ final class SnapshotSender: PeerConnectionOwner {
         counters.set(.snapshotsSending, counters[.snapshotsSending] &- 1)
         counters.add(succeeded ? .snapshotsSent : .snapshotSendFailures)
         if succeeded {
-            let nanoseconds = (NIODeadline.now() - startedAt).nanoseconds
-            counters.snapshotSend.observe(nanoseconds: UInt64(max(0, nanoseconds)))
+            counters.snapshotSend.observe(Duration(NIODeadline.now() - startedAt))
         }
         switch old {
         case .handshaking(let connection), .streaming(let connection), .waiting(let connection):

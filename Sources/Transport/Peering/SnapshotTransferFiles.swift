@@ -3,6 +3,7 @@
 
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -179,7 +180,7 @@ final class IncomingFile {
             return .failure(
                 SnapshotFailure(
                     message: fail(
-                        "checksum of the snapshot is \(hex(UInt64(checksum))), its sender says \(hex(UInt64(expected)))"
+                        "checksum of the snapshot is \(checksum.hexadecimal), its sender says \(expected.hexadecimal)"
                     )))
         }
         do throws(DiskError) {

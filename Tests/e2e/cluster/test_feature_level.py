@@ -20,7 +20,7 @@ def restart(member, flags):
     assert member.terminate() == 0
     member.flags = flags
     member.spawn()
-    member.wait_ready()
+    eventually(member.status, 20)
 
 
 def test_one_member_holds_the_level_but_cannot_lower_it(tmp_path, binary):

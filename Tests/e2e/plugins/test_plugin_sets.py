@@ -518,7 +518,7 @@ def test_a_plugin_moves_from_the_files_into_the_set_without_a_gap(shared):
         assert member.terminate() == 0
         member.flags = ["--config", str(own.bind('[[plugin]]\nname = "limit"\n'))]
         member.spawn()
-        member.wait_ready()
+        eventually(member.status, 20)
 
     def assert_enforced():
         for member in members:

@@ -175,7 +175,7 @@ extension MoonraftClient {
             let response: Moonraftpb_PluginActivateResponse = try await client.call(.pluginActivate, request)
             var activation = response.activation
             // Each call leaves an audit record.
-            var backoff = Backoff(first: .milliseconds(50), longest: .seconds(2))
+            var backoff = JitteredBackoff(first: .milliseconds(50), max: .seconds(2))
             while activation.revision == 0, activation.reason.isEmpty {
                 guard .now < deadline else { throw MoonraftError(.outcomeUnknown, "the members have not agreed yet") }
                 try await backoff.sleep()

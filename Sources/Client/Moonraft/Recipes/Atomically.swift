@@ -73,7 +73,7 @@ extension MoonraftClient {
         maxAttempts: Int = 100, isolation: isolated (any Actor)? = #isolation,
         _ body: (AtomicTransaction) async throws -> Output
     ) async throws -> Output {
-        var backoff = Backoff(first: .milliseconds(2), longest: .milliseconds(250))
+        var backoff = JitteredBackoff(first: .milliseconds(2), max: .milliseconds(250))
         for attempt in 0..<max(1, maxAttempts) {
             if attempt > 0 { try await backoff.sleep() }
             let transaction = AtomicTransaction(self)

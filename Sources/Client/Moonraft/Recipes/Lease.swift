@@ -44,7 +44,7 @@ public final class Lease: Sendable {
     }
 
     fileprivate func renewUntilCancelled(_ channel: ClusterChannel) async throws {
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         while true {
             try await Task.sleep(until: renewedAt.withLock { $0 } + ttl * Self.renewalShare)
             try checkValid()
@@ -56,7 +56,7 @@ public final class Lease: Sendable {
                     return lose("lease \(id) has expired or was revoked")
                 }
                 if .now < deadline { renewedAt.withLock { $0 = completion.sentAt } }
-                backoff = Backoff()
+                backoff = JitteredBackoff()
                 continue
             } catch {
                 guard error.isTransient else { return lose("lease \(id) cannot be renewed: \(error.message)") }

@@ -53,7 +53,7 @@ extension MoonraftClient {
             guard await registered.wait() != nil else { throw CancellationError() }
             return try await body()
         } by: { [self] in
-            var backoff = Backoff()
+            var backoff = JitteredBackoff()
             while true {
                 do {
                     try await withLease(ttl: ttl) { lease in

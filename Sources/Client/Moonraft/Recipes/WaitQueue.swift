@@ -27,7 +27,7 @@ package struct WaitQueue: Sendable {
         let deadline = timeout?.fromNow
         let joined = OneShot<Void>()
         let entered = OneShot<Void>()
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         while true {
             do {
                 return try await client.withLease(ttl: ttl) { lease in

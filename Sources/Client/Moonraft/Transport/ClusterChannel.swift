@@ -107,7 +107,7 @@ package final class ClusterChannel: Sendable {
         var retry = RetryState(
             effect: method.effect, endpointCount: configuration.endpoints.count,
             waitsForConnection: configuration.waitsForConnection, canLogIn: canLogIn && method.needsToken)
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         var cause: String?
         var isInDoubt = false
         while true {

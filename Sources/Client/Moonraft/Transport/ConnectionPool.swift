@@ -19,7 +19,7 @@ final class ConnectionPool: Sendable {
         var next = 0
         /// Rounds since a member last served a call.
         var fruitlessRounds = 0
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         var isClosed = false
     }
 
@@ -47,7 +47,7 @@ final class ConnectionPool: Sendable {
     func noteSuccess() {
         state.withLock {
             $0.fruitlessRounds = 0
-            $0.backoff = Backoff()
+            $0.backoff = JitteredBackoff()
         }
     }
 

@@ -79,7 +79,7 @@ public final class Cache: Sendable {
 
     /// Runs until the task is cancelled or an error is final.
     fileprivate func follow(_ range: KeyRange, _ client: MoonraftClient) async {
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         while true {
             do {
                 do {

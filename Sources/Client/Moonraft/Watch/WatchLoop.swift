@@ -54,7 +54,7 @@ package struct WatchLoop {
 
     /// Ends only with an error: ``Canceled``, a ``CallError``, `historyChanged`, or the error of `emit`.
     package mutating func run(_ emit: (Update) async throws -> Void) async throws -> Never {
-        var backoff = Backoff()
+        var backoff = JitteredBackoff()
         while true {
             let wasChecked = needsCheck
             var isConnected = false
@@ -80,7 +80,7 @@ package struct WatchLoop {
             needsCheck = needsCheck || isConnected || position.seen != nil
             channel.logger.debug("a watch reconnects", metadata: ["reason": "\(failure.message)"])
             try await emit(.disconnected(failure))
-            if isConnected { backoff = Backoff() }
+            if isConnected { backoff = JitteredBackoff() }
             try await backoff.sleep()
         }
     }

@@ -1,10 +1,11 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 /// The transaction that makes one member the only one of its cluster (Node/ForceNewCluster.swift).
 package struct ForcedCluster {
     /// The voters and learners that are removed, ascending.
-    package let dropped: [NodeID]
+    package let dropped: [MemberID]
     package let changes: [BucketChange]
 
     /// - Parameters:

@@ -8,6 +8,7 @@
 // repairs it (Replica+Repair.swift).
 
 import DequeModule
+import MoonraftBase
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -36,7 +37,7 @@ package struct RecoveryOptions {
     package var beginning: StartMode
     package var clusterID: UInt64
     /// Used only when there is no log yet. After that, the ids in the log are used.
-    package var memberID: NodeID
+    package var memberID: MemberID
     /// What this member publishes about itself. Recovery sets its id.
     package var member: Member
     /// The members that the settings name. Recovery rejects the data directory of another one.
@@ -51,14 +52,14 @@ package struct RecoveryOptions {
     package var salt: UInt64
     package var randomSeed: UInt64
     package var run: UInt64
-    package var now: UInt64
+    package var now: Instant
     /// Why the host has replaced the backend by an empty one; nil if it has not.
     package var damage: String?
 
     package init(
-        beginning: StartMode, clusterID: UInt64, memberID: NodeID, member: Member,
+        beginning: StartMode, clusterID: UInt64, memberID: MemberID, member: Member,
         walDirectory: String, raft: RaftConfiguration, salt: UInt64, randomSeed: UInt64,
-        run: UInt64, now: UInt64
+        run: UInt64, now: Instant
     ) {
         self.beginning = beginning
         self.clusterID = clusterID
@@ -140,7 +141,7 @@ package struct Recovered {
         }
     }
 
-    private static func checkOwner(_ id: NodeID, _ members: [Member], _ options: RecoveryOptions) throws {
+    private static func checkOwner(_ id: MemberID, _ members: [Member], _ options: RecoveryOptions) throws {
         guard let stored = members.first(where: { $0.id == id }),
             DirectoryOwner.isCopy(
                 stored, others: members.filter { $0.id != id }, runningAs: options.member, listed: options.listedMembers
@@ -148,7 +149,7 @@ package struct Recovered {
         else { return }
         throw RecoveryError(
             description: """
-                the data directory belongs to member \(String(id, radix: 16)) (\(stored.name)) at \
+                the data directory belongs to member \(id) (\(stored.name)) at \
                 \(stored.peerURLs.joined(separator: ",")), but this process is \(options.member.name) at \
                 \(options.member.peerURLs.joined(separator: ",")). A copy of another member's directory must not vote; see \
                 "A volume was cloned" in \(MemberView.mistakesPage)

@@ -1,27 +1,28 @@
+import MoonraftBase
 import MoonraftMVCC
 
 /// What a member knows about damage to its own database.
 struct DatabaseHealth {
     private struct Repair {
-        var since: UInt64
+        var since: Instant
         /// When to ask the leader for a snapshot again.
-        var nextRequest: UInt64 = 0
+        var nextRequest: Instant = .distantPast
         /// When the operator was last told that the repair has not finished.
-        var reportedAt: UInt64?
+        var reportedAt: Instant?
     }
 
     /// The maximum number of damaged records that a sole voter names in its log.
     private static let maxReportedRecords = 1_000
     /// Election timeouts before the operator hears of an unfinished repair, and between two such reports.
-    private static let reportDelays: (first: UInt64, later: UInt64) = (10, 60)
+    private static let reportDelays: (first: Int, later: Int) = (10, 60)
 
     /// Whether the database of a sole voter is damaged. It has nobody to ask, and serves the intact records.
     private(set) var isUnrepairable = false
     private var repair: Repair?
     private var reportedRecords: Set<Revision> = []
-    private let electionNanoseconds: UInt64
+    private let electionTimeout: Duration
 
-    init(electionNanoseconds: UInt64) { self.electionNanoseconds = electionNanoseconds }
+    init(electionTimeout: Duration) { self.electionTimeout = electionTimeout }
 
     var isRepairing: Bool { repair != nil }
     var isDamaged: Bool { isRepairing || isUnrepairable }
@@ -34,7 +35,7 @@ struct DatabaseHealth {
         return new
     }
 
-    mutating func beginRepair(now: UInt64) {
+    mutating func beginRepair(now: Instant) {
         precondition(repair == nil, "a second repair begins at \(now)")
         repair = Repair(since: now)
     }
@@ -42,30 +43,30 @@ struct DatabaseHealth {
     mutating func markUnrepairable() { isUnrepairable = true }
 
     /// Whether to ask the leader for a snapshot now. A member asks once in each election timeout.
-    mutating func takeRequest(now: UInt64) -> Bool {
+    mutating func takeRequest(now: Instant) -> Bool {
         guard let due = repair?.nextRequest, now >= due else { return false }
-        repair?.nextRequest = now &+ electionNanoseconds
+        repair?.nextRequest = now + electionTimeout
         return true
     }
 
-    mutating func leaderChanged() { repair?.nextRequest = 0 }
+    mutating func leaderChanged() { repair?.nextRequest = .distantPast }
 
     /// How long the repair has taken, if the operator should be told now.
-    mutating func takeOverdueReport(now: UInt64) -> UInt64? {
+    mutating func takeOverdueReport(now: Instant) -> Duration? {
         guard let repair else { return nil }
         let delay = repair.reportedAt == nil ? Self.reportDelays.first : Self.reportDelays.later
-        guard now &- (repair.reportedAt ?? repair.since) >= delay &* electionNanoseconds else { return nil }
+        guard now - (repair.reportedAt ?? repair.since) >= electionTimeout * delay else { return nil }
         self.repair?.reportedAt = now
-        return now &- repair.since
+        return now - repair.since
     }
 
     /// The database is intact again.
     ///
     /// - Returns: how long the repair has taken; nil if there was none.
     @discardableResult
-    mutating func markIntact(now: UInt64) -> UInt64? {
+    mutating func markIntact(now: Instant) -> Duration? {
         isUnrepairable = false
         reportedRecords = []
-        return repair.take().map { now &- $0.since }
+        return repair.take().map { now - $0.since }
     }
 }

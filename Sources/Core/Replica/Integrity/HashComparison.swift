@@ -5,6 +5,7 @@
 // reason: a compaction, the configured interval, members that share an origin, a shrink, or a leader that has not compared
 // the histories yet. Checksums find later damage, but not what a file held before it got them.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The rounds of a leader, and what they have shown.
@@ -13,34 +14,34 @@ struct HashComparison {
     struct Situation {
         var lastIndex: LogIndex
         var compactRevision: Int64
-        var voters: [NodeID]
+        var voters: [MemberID]
         /// The members that respond and have every committed entry, the leader included.
-        var current: [NodeID]
+        var current: [MemberID]
     }
 
     private struct Round {
         var request: HashRequest
         var situation: Situation
-        var reports: [(member: NodeID, report: HashReport)] = []
+        var reports: [(member: MemberID, report: HashReport)] = []
         /// A round is concluded for each member once.
-        var outvoted: [NodeID] = []
+        var outvoted: [MemberID] = []
 
         var isUnanimous: Bool { reports.allSatisfy { $0.report.hash == reports[0].report.hash } }
 
-        func includes(_ members: [NodeID]) -> Bool { members.allSatisfy { id in reports.contains { $0.member == id } } }
+        func includes(_ members: [MemberID]) -> Bool {
+            members.allSatisfy { id in reports.contains { $0.member == id } }
+        }
     }
 
     /// Rounds of each depth for which late reports still count.
     private static let maxRounds = 10
-    /// The wait before a deep round is repeated, in election timeouts. It doubles while the rounds stay incomplete.
-    private static let deepRetry: ClosedRange<UInt64> = 2...600
 
     /// The members whose files were verified, and found equal to those of a majority.
-    private(set) var verified: [NodeID] = []
+    private(set) var verified: [MemberID] = []
     private var rounds: [Round] = []
-    private var nextRound: UInt64 = 0
-    private var nextDeepRound: UInt64 = 0
-    private var deepWait = deepRetry.lowerBound
+    private var nextRound: Instant = .distantPast
+    private var nextDeepRound: Instant = .distantPast
+    private var deepRetries: Backoff
     private var agreedRound: UInt64 = 0
 
     // The reasons for a deep round.
@@ -48,13 +49,14 @@ struct HashComparison {
     private var areOriginsShared = false
     private var hasComparedHistories = false
     private var comparedCompaction: Int64
-    private var nextPeriodicRound: UInt64
+    private var nextPeriodicRound: Instant
     private let configuration: ReplicaConfiguration
 
-    init(_ configuration: ReplicaConfiguration, compactRevision: Int64, now: UInt64) {
+    init(_ configuration: ReplicaConfiguration, compactRevision: Int64, now: Instant) {
         self.configuration = configuration
+        deepRetries = Backoff(first: configuration.electionTimeout * 2, max: configuration.electionTimeout * 600)
         comparedCompaction = compactRevision
-        nextPeriodicRound = configuration.historyComparisonNanoseconds.map { now &+ $0 } ?? .max
+        nextPeriodicRound = configuration.historyComparisonInterval.map { now + $0 } ?? .distantFuture
     }
 
     /// Forgets what belongs to one leader.
@@ -64,8 +66,8 @@ struct HashComparison {
         isVerificationWanted = false
         areOriginsShared = false
         agreedRound = 0
-        nextDeepRound = 0
-        deepWait = Self.deepRetry.lowerBound
+        nextDeepRound = .distantPast
+        deepRetries.reset()
     }
 
     /// Asks for a round that verifies the members' files.
@@ -78,25 +80,25 @@ struct HashComparison {
     }
 
     /// Starts a round if one is due.
-    mutating func nextRequest(_ situation: Situation, now: UInt64) -> HashRequest? {
+    mutating func nextRequest(_ situation: Situation, now: Instant) -> HashRequest? {
         let depth = now >= nextDeepRound ? wantedDepth(situation, now: now) : .state
         guard depth > .state || now >= nextRound else { return nil }
-        nextRound = now &+ configuration.hashComparisonMilliseconds &* 1_000_000
+        nextRound = now + configuration.hashComparisonInterval
         if depth > .state {
-            nextDeepRound = now &+ deepWait &* configuration.electionNanoseconds
-            deepWait = min(2 * deepWait, Self.deepRetry.upperBound)
+            nextDeepRound = now + deepRetries.next()
         }
         if rounds.count(where: { $0.request.depth == depth }) == Self.maxRounds,
             let oldest = rounds.firstIndex(where: { $0.request.depth == depth })
         {
             rounds.remove(at: oldest)
         }
-        let request = HashRequest(round: now, index: situation.lastIndex, depth: depth, agreedRound: agreedRound)
+        let request = HashRequest(
+            round: now.nanoseconds, index: situation.lastIndex, depth: depth, agreedRound: agreedRound)
         rounds.append(Round(request: request, situation: situation))
         return request
     }
 
-    private func wantedDepth(_ situation: Situation, now: UInt64) -> HashRequest.Depth {
+    private func wantedDepth(_ situation: Situation, now: Instant) -> HashRequest.Depth {
         guard situation.current.count > 1 else { return .state }
         if isVerificationWanted { return .file }
         if situation.compactRevision > comparedCompaction || now >= nextPeriodicRound { return .history }
@@ -106,7 +108,7 @@ struct HashComparison {
     }
 
     /// Adds a member's report. An outvoted member is named once in a round.
-    mutating func add(_ report: HashReport, of member: NodeID, now: UInt64) -> HashVerdict {
+    mutating func add(_ report: HashReport, of member: MemberID, now: Instant) -> HashVerdict {
         guard let position = rounds.firstIndex(where: { $0.request.round == report.round }),
             !rounds[position].includes([member])
         else { return .open }
@@ -124,7 +126,7 @@ struct HashComparison {
         return .outvoted(members.filter { !round.outvoted.contains($0) })
     }
 
-    private mutating func concludeDeep(_ round: Round, now: UInt64) {
+    private mutating func concludeDeep(_ round: Round, now: Instant) {
         let voters = round.situation.voters
         if round.request.depth == .file, isVerificationWanted || !verified.isEmpty {
             let members = round.reports.map(\.member)
@@ -134,14 +136,14 @@ struct HashComparison {
         }
         guard round.isUnanimous, round.includes(round.situation.current) else { return }
         comparedCompaction = max(comparedCompaction, round.situation.compactRevision)
-        nextPeriodicRound = configuration.historyComparisonNanoseconds.map { now &+ $0 } ?? .max
-        deepWait = Self.deepRetry.lowerBound
-        nextDeepRound = 0
+        nextPeriodicRound = configuration.historyComparisonInterval.map { now + $0 } ?? .distantFuture
+        deepRetries.reset()
+        nextDeepRound = .distantPast
         guard round.includes(voters) else { return }
         hasComparedHistories = true
         areOriginsShared = false
         agreedRound = round.request.round
         // The next request tells the members that they are independent now.
-        nextRound = 0
+        nextRound = .distantPast
     }
 }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// A hash of the history that the host must compute.
@@ -38,7 +39,7 @@ struct HashReporter {
     func isConfirmed(by request: HashRequest) -> Bool { request.agreedRound == deepRound }
 
     /// Responds to the request that waits. Call it directly after its entry has been applied.
-    mutating func respond(runningHash: UInt32, origin: NodeID, revision: Int64, compactRevision: Int64) -> Step? {
+    mutating func respond(runningHash: UInt32, origin: MemberID, revision: Int64, compactRevision: Int64) -> Step? {
         guard let request = pending.take() else { return nil }
         let report = HashReport(round: request.round, hash: UInt64(runningHash), origin: origin)
         if request.depth == .state { return .report(report) }

@@ -4,6 +4,7 @@
 // its origin, and a snapshot carries that name along. Only different origins count. A member becomes its own origin again
 // once all voters have had the same history, because every later error is then its own.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The conclusion from the reports of one round.
@@ -11,11 +12,11 @@ enum HashVerdict: Equatable {
     /// The reports so far are equal, or too few.
     case open
     /// These members differ from a majority of independent copies.
-    case outvoted([NodeID])
+    case outvoted([MemberID])
     /// All voters have reported, and nobody can tell which of them is right.
     case unclear
 
-    init(_ reports: [(member: NodeID, report: HashReport)], voters: [NodeID]) {
+    init(_ reports: [(member: MemberID, report: HashReport)], voters: [MemberID]) {
         guard reports.contains(where: { $0.report.hash != reports[0].report.hash }) else {
             self = .open
             return

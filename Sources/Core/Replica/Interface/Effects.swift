@@ -9,6 +9,7 @@
 // - `restoredRevision` is published before `applied`, because the applied entries come on top of the snapshot.
 //   Otherwise watchers would not look for the events before them.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -41,7 +42,7 @@ package struct Effects: Sendable {
     /// All members, for the transport. Set at first and whenever the membership has changed.
     package var peers: [Member]?
     /// Removed members whose connections the transport must reject. Set together with `peers`.
-    package var removedPeers: [NodeID] = []
+    package var removedPeers: [MemberID] = []
     /// Commit this to the backend in one transaction, then report `ReplicaInput.backendCommitted`. At most one commit
     /// is in progress.
     package var commit: PendingCommit?
@@ -110,7 +111,7 @@ package struct LogRelease: Sendable, Equatable {
 
 /// A peer whose next entry is no longer in the log.
 package struct SnapshotRequest: Sendable, Equatable {
-    package var to: NodeID
+    package var to: MemberID
     package var name: MemberName
     /// How many entries the peer lacked when it turned out to need a snapshot.
     package var entriesBehind: UInt64
@@ -120,10 +121,10 @@ package struct SnapshotRequest: Sendable, Equatable {
 
 /// How far a member's log is behind the leader's.
 package struct FollowerLag: Equatable, Sendable {
-    package var member: NodeID
+    package var member: MemberID
     /// Entries that the leader does not know the member to hold.
     package var entries: UInt64
-    /// When the first missing entry was appended to the leader's log, in nanoseconds of the host's clock; nil when
+    /// When the first missing entry was appended to the leader's log of the host's clock; nil when
     /// none is missing.
-    package var since: UInt64?
+    package var since: Instant?
 }

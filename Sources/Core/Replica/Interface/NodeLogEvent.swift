@@ -4,6 +4,7 @@
 // `LogEventLine` turns them into log lines (Node/LogEvents/LogEventLine.swift), and metrics may count them. Durations
 // are in nanoseconds.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage
@@ -12,10 +13,10 @@ import MoonraftStorage
 package enum NodeLogEvent: Sendable, Equatable {
     // Leadership.
     /// `withoutLeader`: how long this member knew no leader; 0 when it heard of the new leader first.
-    case leaderElected(MemberName, term: Term, previous: MemberName?, withoutLeader: UInt64)
+    case leaderElected(MemberName, term: Term, previous: MemberName?, withoutLeader: Duration)
     case leaderLost(MemberName, term: Term, LeaderLoss)
     /// The replica did not run for this long, which is more than an election timeout.
-    case stoodStill(UInt64)
+    case stoodStill(Duration)
 
     // Changes of the replicated state. Each member reports them when it applies them.
     case alarmRaised(AlarmType, MemberName, by: Requester, use: StorageUse?)
@@ -30,15 +31,15 @@ package enum NodeLogEvent: Sendable, Equatable {
     /// A set of plugins has taken effect, or the named member has rejected it.
     case pluginsDecided(PluginActivation, MemberName)
     /// The records have been deleted from the backend. `requests`: how many compactions this one completed.
-    case compacted(revision: Int64, records: Int, requests: Int, took: UInt64, by: Requester)
+    case compacted(revision: Int64, records: Int, requests: Int, took: Duration, by: Requester)
     /// The backend's file was rebuilt without its free pages; sizes in bytes.
-    case defragmented(from: UInt64, to: UInt64, took: UInt64)
+    case defragmented(from: UInt64, to: UInt64, took: Duration)
     case longReadEnded(LongRead.Overrun)
 
     // Snapshots between members.
     /// `entriesBehind`: how many entries the member lacked when it turned out to need the snapshot.
-    case snapshotSent(to: MemberName, index: LogIndex, bytes: UInt64, entriesBehind: UInt64, took: UInt64)
-    case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: UInt64)
+    case snapshotSent(to: MemberName, index: LogIndex, bytes: UInt64, entriesBehind: UInt64, took: Duration)
+    case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: Duration)
 
     // Damaged data. `isRepairable` is false on a sole voter.
     /// `key` is nil for a record that only belongs to the history.
@@ -46,9 +47,9 @@ package enum NodeLogEvent: Sendable, Equatable {
     case databaseDamaged(reason: String, isRepairable: Bool)
     case damageGone
     case repairStarted
-    case repairWaits(since: UInt64, leader: MemberName?, isLeader: Bool)
+    case repairWaits(since: Duration, leader: MemberName?, isLeader: Bool)
     case repairRequested(MemberName)
-    case repairFinished(revision: Int64, took: UInt64)
+    case repairFinished(revision: Int64, took: Duration)
     /// The database was rebuilt in the format with checksums, or in the one without.
     case databaseConverted(hasChecksums: Bool)
     /// From now on, members of a release without this level cannot take part.
@@ -56,15 +57,15 @@ package enum NodeLogEvent: Sendable, Equatable {
 
     // Scheduled backups.
     /// `removed`: how many old backups were deleted.
-    case backupSaved(file: String, revision: Int64, bytes: UInt64, took: UInt64, removed: Int)
+    case backupSaved(file: String, revision: Int64, bytes: UInt64, took: Duration, removed: Int)
     case backupFailed(directory: String, reason: String)
     /// `newest`: the file with the highest revision.
     case backupsOfOtherData(directory: String, count: Int, newest: String)
 
     // Slow operations.
-    case slowSync(took: UInt64, limit: UInt64)
-    case slowCommit(took: UInt64, limit: UInt64)
-    case slowApply(entries: Int, through: LogIndex, took: UInt64, limit: UInt64)
+    case slowSync(took: Duration, limit: Duration)
+    case slowCommit(took: Duration, limit: Duration)
+    case slowApply(entries: Int, through: LogIndex, took: Duration, limit: Duration)
     case slowRequest(SlowRequest)
 
     // Users and roles.
@@ -78,15 +79,15 @@ package enum NodeLogEvent: Sendable, Equatable {
     case peerConnected(MemberName)
     case peerLost(MemberName, reason: String)
     /// This member has never reached the peer since it learned of it.
-    case peerMissing(MemberName, reason: String, since: UInt64)
-    case peerBack(MemberName, after: UInt64)
+    case peerMissing(MemberName, reason: String, since: Duration)
+    case peerBack(MemberName, after: Duration)
 
     // Startup.
     case unfinishedWriteCut(at: String)
     case damagedLogDiscarded(reason: String, isSoleVoter: Bool)
     case logRepairWaits(for: [MemberName])
-    case logRepaired(took: UInt64)
-    case slowRecovery(took: UInt64, entries: Int, revision: Int64)
+    case logRepaired(took: Duration)
+    case slowRecovery(took: Duration, entries: Int, revision: Int64)
 
     /// A rare event without a case of its own, described in words.
     case note(NoteLevel, String)
@@ -113,22 +114,22 @@ extension NodeLogEvent {
         case .leaderElected, .leaderLost: Topic(kind: .leadership)
         case .stoodStill: Topic(kind: .pause)
         case .alarmRaised(let type, let member, _, _), .alarmCleared(let type, let member, _):
-            Topic(kind: .alarm, subject: member.id &+ UInt64(type.rawValue))
+            Topic(kind: .alarm, subject: member.id.rawValue &+ UInt64(type.rawValue))
         case .memberAdded(let member, _), .memberPromoted(let member, _), .memberRemoved(let member, _),
             .memberUpdated(let member, _, _):
-            Topic(kind: .membership, subject: member.id)
+            Topic(kind: .membership, subject: member.id.rawValue)
         case .etcdLine(let line): Topic(kind: .etcdLine, subject: line.rawValue)
         case .featureLevelRaised: Topic(kind: .membership)
         case .usersChanged: Topic(kind: .users)
         case .pluginsProposed, .pluginsDecided: Topic(kind: .plugins)
         case .compacted, .defragmented: Topic(kind: .compaction)
-        case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id)
+        case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id.rawValue)
         case .snapshotReceived: Topic(kind: .snapshot)
         case .recordDamaged(let revision, let key, _):
             Topic(kind: .damage, subject: UInt64(truncatingIfNeeded: revision &+ Int64(key.hashValue)))
         case .databaseDamaged, .damageGone, .databaseConverted: Topic(kind: .damage)
         case .repairStarted, .repairWaits, .repairFinished: Topic(kind: .repair)
-        case .repairRequested(let member): Topic(kind: .repair, subject: member.id)
+        case .repairRequested(let member): Topic(kind: .repair, subject: member.id.rawValue)
         case .longReadEnded: Topic(kind: .snapshot, subject: 1)
         case .backupSaved, .backupFailed: Topic(kind: .backup)
         case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
@@ -141,7 +142,7 @@ extension NodeLogEvent {
         case .watchCompacted(let watch):
             Topic(kind: .watch, subject: UInt64(truncatingIfNeeded: watch.key.hashValue))
         case .peerConnected(let peer), .peerLost(let peer, _), .peerMissing(let peer, _, _), .peerBack(let peer, _):
-            Topic(kind: .peer, subject: peer.id)
+            Topic(kind: .peer, subject: peer.id.rawValue)
         case .unfinishedWriteCut, .damagedLogDiscarded, .logRepairWaits, .logRepaired, .slowRecovery:
             Topic(kind: .start)
         case .note(_, let text): Topic(kind: .note, subject: UInt64(truncatingIfNeeded: text.hashValue))
@@ -157,10 +158,10 @@ package typealias LogEventHandler = @Sendable (NodeLogEvent) -> Void
 
 /// A member's id and name. The name is empty until the member has published itself.
 package struct MemberName: Sendable, Equatable {
-    package var id: NodeID
+    package var id: MemberID
     package var name: String
 
-    package init(id: NodeID, name: String) {
+    package init(id: MemberID, name: String) {
         self.id = id
         self.name = name
     }
@@ -169,13 +170,13 @@ package struct MemberName: Sendable, Equatable {
 /// Why a leader lost its leadership, as far as this member knows.
 package enum LeaderLoss: Sendable, Equatable {
     /// A follower did not hear from the leader for this long; nil when the connection to it had already been lost.
-    case silent(UInt64?)
+    case silent(Duration?)
     /// Another member has a later term.
     case laterTerm(from: MemberName)
     /// This leader did not hear from a majority for an election timeout.
-    case noMajority(electionTimeout: UInt64)
+    case noMajority(electionTimeout: Duration)
     /// This leader gave up because its log had not become durable for this long.
-    case diskStalled(UInt64)
+    case diskStalled(Duration)
     /// This leader transferred leadership, because it was about to stop or on request.
     case handedOver(to: MemberName)
     /// This leader was removed from the cluster.
@@ -213,19 +214,19 @@ package struct SlowRequest: Sendable, Equatable {
     package var keys: Int64?
     package var client = ""
     package var status = ""
-    package var took: UInt64 = 0
+    package var took: Duration = .zero
     /// How the time was spent, as far as it is known.
     package var steps = Steps()
 
     package struct Steps: Sendable, Equatable {
         /// Until the replica took the request: plugins and queues.
-        package var queue: UInt64?
+        package var queue: Duration?
         /// Until the entry was applied: the disks of a majority, then applying.
-        package var log: UInt64?
+        package var log: Duration?
         /// Until the leader had confirmed that the read may be served.
-        package var confirm: UInt64?
+        package var confirm: Duration?
         /// Reading the keys.
-        package var read: UInt64?
+        package var read: Duration?
         /// There was no leader for part of the time.
         package var lackedLeader = false
 
@@ -282,7 +283,7 @@ package struct SlowProposal: Sendable {
     /// The encoded command.
     package var entry: [UInt8]
     /// When the replica took the proposal, and when it was applied or given up.
-    package var since: UInt64
-    package var until: UInt64
+    package var since: Instant
+    package var until: Instant
     package var lackedLeader: Bool
 }

@@ -1,5 +1,6 @@
 // The replica's inputs and responses. The node feeds them from its mailbox, the simulator from its event queue.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -24,7 +25,7 @@ package enum ReplicaInput: Sendable {
     case alarms(any ResponseWaiter)
     /// The changes take effect together, through a joint configuration, or not at all.
     case changeMembership([MembershipChange], any ResponseWaiter)
-    case transferLeadership(to: NodeID, any ResponseWaiter)
+    case transferLeadership(to: MemberID, any ResponseWaiter)
     /// Completes once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
     case commitToBackend(any ResponseWaiter)
     /// Completes once the backend's free pages have been returned to the file system.
@@ -32,13 +33,13 @@ package enum ReplicaInput: Sendable {
     /// A message from a peer. The transport has authenticated the sender.
     case received(PeerMessage)
     /// A part of a message has arrived from a peer.
-    case receiving(from: NodeID)
+    case receiving(from: MemberID)
     /// A peer has sent its Hello, or has responded to this member's Hello.
     case receivedHello(PeerHello)
     /// A peer can be reached again.
-    case reachable(NodeID)
+    case reachable(MemberID)
     /// The connection to a peer failed. The last messages to it are probably lost.
-    case unreachable(NodeID)
+    case unreachable(MemberID)
     /// The log is durable up to and including this batch.
     case persisted(sequence: UInt64)
     /// The backend has committed these frozen changes.
@@ -49,9 +50,9 @@ package enum ReplicaInput: Sendable {
     /// The snapshot's file has replaced the backend's file.
     case snapshotInstalled(InstalledSnapshot)
     /// A transfer requested by `Effects.snapshots` has ended.
-    case snapshotSent(to: NodeID, succeeded: Bool)
+    case snapshotSent(to: MemberID, succeeded: Bool)
     /// Replaces `snapshotSent` for a transfer that the next one can continue (`SnapshotOutcome.interrupted`).
-    case snapshotInterrupted(to: NodeID, reusedBytes: UInt64)
+    case snapshotInterrupted(to: MemberID, reusedBytes: UInt64)
     /// The rebuild requested by `Effects.defragment` has ended.
     case defragmented(DefragmentationOutcome)
     /// The hash requested by `Effects.hashHistory`.

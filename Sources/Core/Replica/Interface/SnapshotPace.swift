@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// How fast a leader sends its snapshots.
@@ -5,12 +6,12 @@ package struct SnapshotPace: Equatable, Sendable {
     /// The rate of each transfer that clients tolerate; nil if no client is active.
     package var bytesPerSecond: Int?
     /// Members that the quorum waits for. No limit applies to them.
-    package var awaited: [NodeID]
+    package var awaited: [MemberID]
     /// Members whose snapshot the log is about to be compacted past. No limit applies to them either, or they might
     /// never catch up.
-    package var pressed: [NodeID]
+    package var pressed: [MemberID]
 
-    package init(bytesPerSecond: Int? = nil, awaited: [NodeID] = [], pressed: [NodeID] = []) {
+    package init(bytesPerSecond: Int? = nil, awaited: [MemberID] = [], pressed: [MemberID] = []) {
         self.bytesPerSecond = bytesPerSecond
         self.awaited = awaited
         self.pressed = pressed

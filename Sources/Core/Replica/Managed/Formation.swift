@@ -4,6 +4,7 @@
 // of the list ever founds a cluster, and only after all others have said that they are empty. A member that does not
 // respond may be the one that has the data, so no timeout replaces its response.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -13,7 +14,7 @@ package struct Formation: Sendable {
     package enum Response: Equatable, Sendable {
         case failed(String)
         /// A process without data, with the id of its requests.
-        case empty(id: NodeID, wanted: WantedMembers.Summary)
+        case empty(id: MemberID, wanted: WantedMembers.Summary)
         /// A process that was removed from its cluster, and still has its data.
         case removed
         case member(clusterID: UInt64, members: [Member], hasLeader: Bool, wanted: WantedMembers.Summary)
@@ -59,7 +60,7 @@ package struct Formation: Sendable {
     /// The peer URLs of the members that were last reported. The leader may be none of the wanted ones.
     private var reported: [String] = []
     /// The ids of the others, if all were empty in the last round.
-    private var emptyPeers: [NodeID]?
+    private var emptyPeers: [MemberID]?
     private var rounds = 0
 
     package init(_ request: JoinRequest, wanted: WantedMembers, formerCluster: UInt64?) {
@@ -88,7 +89,7 @@ package struct Formation: Sendable {
     /// - Parameters:
     ///   - responses: by peer URL.
     ///   - newID: makes a random id for later requests.
-    package mutating func decide(_ responses: [String: Response], newID: () -> NodeID) -> Decision {
+    package mutating func decide(_ responses: [String: Response], newID: () -> MemberID) -> Decision {
         guard let position else { return .wait(.unwanted(size: wanted.size)) }
         let earlier = emptyPeers.take()
         let decision = joining(responses, at: position) ?? founding(responses, at: position, after: earlier)
@@ -127,9 +128,9 @@ package struct Formation: Sendable {
 
     /// The responses of a round arrive at different times. Two equal rounds prove that all were empty at one moment.
     private mutating func founding(
-        _ responses: [String: Response], at position: Int, after earlier: [NodeID]?
+        _ responses: [String: Response], at position: Int, after earlier: [MemberID]?
     ) -> Decision {
-        var ids: [NodeID] = []
+        var ids: [MemberID] = []
         var silent: [String] = []
         var differing: String?
         for other in others {
@@ -173,7 +174,7 @@ extension Formation.Obstacle: CustomStringConvertible {
         case .notWantedYet(let size): "members of the cluster have cluster.size = \(size), which leaves this one out"
         case .admission: "the leader adds one member at a time, and replaces a member only while that one is silent"
         case .otherCluster(let id):
-            "the data directory holds a removed member of another cluster than \(String(id, radix: 16)); empty it"
+            "the data directory holds a removed member of another cluster than \(id); empty it"
         }
     }
 }

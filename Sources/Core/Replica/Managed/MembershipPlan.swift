@@ -7,6 +7,7 @@
 // A shrink takes copies of the data out of service. So a voter that is down counts as one that disagrees, and the members
 // that stay must first prove that their copies are intact.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -25,18 +26,18 @@ struct MembershipPlan {
         /// Whether it has verified its whole database for this shrink, and has the same data as the others.
         var isVerified = true
 
-        var id: NodeID { member.id }
+        var id: MemberID { member.id }
         var isHealthy: Bool { isReachable && isCaughtUp }
     }
 
     enum Step: Equatable {
         case add(JoinRequest)
-        case promote(NodeID)
-        case remove(NodeID, Reason)
+        case promote(MemberID)
+        case remove(MemberID, Reason)
         /// The members must verify their databases before a voter is removed.
         case verify
         /// The leader is the last member that must go, and its successor removes it.
-        case handOver(to: NodeID)
+        case handOver(to: MemberID)
     }
 
     enum Reason: Equatable {
@@ -48,7 +49,7 @@ struct MembershipPlan {
     }
 
     var wanted: WantedMembers
-    var leader: NodeID
+    var leader: MemberID
     var members: [Observed]
     /// By the position of their URLs in `wanted`.
     var requests: [Int: JoinRequest] = [:]

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -64,10 +65,10 @@ package struct WantedMembers: Equatable, Sendable {
 /// A process without data that asks to become a member. The transport has checked its certificate for these URLs.
 package struct JoinRequest: Equatable, Sendable {
     /// A random number of the process. It becomes the member's id, so no id ever belongs to two data directories.
-    package var id: NodeID
+    package var id: MemberID
     package var peerURLs: [String]
 
-    package init(id: NodeID, peerURLs: [String]) {
+    package init(id: MemberID, peerURLs: [String]) {
         self.id = id
         self.peerURLs = peerURLs
     }

@@ -4,6 +4,7 @@
 // majority of empty members would otherwise begin an empty cluster. A member that was added as a voter waits too.
 // A member that was added as a learner need not wait, because commits do not depend on its acknowledgements.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The wait of a voter that has no data yet.
@@ -11,34 +12,34 @@ struct BootstrapWait {
     enum Step: Equatable {
         case wait
         /// Tell the operator why this member waits. The limit is in nanoseconds; 0 for none.
-        case report(limit: UInt64)
+        case report(limit: Duration)
         /// Take part without the awaited members.
-        case giveUp(after: UInt64)
+        case giveUp(after: Duration)
     }
 
     /// Members whose Hello has not arrived yet.
-    private(set) var awaited: [NodeID]
-    private var since: UInt64
+    private(set) var awaited: [MemberID]
+    private var since: Instant
     /// Whether a member that takes part has admitted this one. It then cannot begin a cluster of its own.
     private var hasMetCluster: Bool
     /// An awaited member that takes part in another cluster.
-    private var stranger: NodeID?
+    private var stranger: MemberID?
     /// Whether the operator has been told of the wait.
     private(set) var isReported = false
     private let configuration: ReplicaConfiguration
 
-    init(for awaited: [NodeID], hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: UInt64) {
+    init(for awaited: [MemberID], hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: Instant) {
         self.awaited = awaited
         self.hasMetCluster = hasMetCluster
         self.configuration = configuration
         since = now
     }
 
-    mutating func met(_ peer: NodeID, isWaiting: Bool, now: UInt64) {
+    mutating func met(_ peer: MemberID, isWaiting: Bool, now: Instant) {
         if stranger == peer { stranger = nil }
         if !isWaiting, !hasMetCluster {
             hasMetCluster = true
-            if configuration.bootstrapWaitMilliseconds == 0 { since = now }
+            if configuration.bootstrapWait == .zero { since = now }
         }
         awaited.removeAll { $0 == peer }
     }
@@ -46,24 +47,24 @@ struct BootstrapWait {
     /// The list of initial members has probably grown, and the stranger has the data.
     ///
     /// - Returns: whether this is news.
-    mutating func metInOtherCluster(_ peer: NodeID) -> Bool {
+    mutating func metInOtherCluster(_ peer: MemberID) -> Bool {
         guard awaited.contains(peer), stranger == nil else { return false }
         stranger = peer
         return true
     }
 
-    mutating func tick(now: UInt64) -> Step {
-        let waited = now &- min(now, since)
-        if limit > 0, waited >= limit { return .giveUp(after: limit) }
-        guard !isReported, waited >= configuration.electionNanoseconds else { return .wait }
+    mutating func tick(now: Instant) -> Step {
+        let waited = now - since
+        if limit > .zero, waited >= limit { return .giveUp(after: limit) }
+        guard !isReported, waited >= configuration.electionTimeout else { return .wait }
         isReported = true
         return .report(limit: limit)
     }
 
     /// In nanoseconds; 0 for no limit.
-    private var limit: UInt64 {
-        let configured = configuration.bootstrapWaitMilliseconds
-        guard hasMetCluster else { return stranger == nil ? configured &* 1_000_000 : 0 }
-        return (configured > 0 ? configured : configuration.joinWaitMilliseconds) &* 1_000_000
+    private var limit: Duration {
+        let configured = configuration.bootstrapWait
+        guard hasMetCluster else { return stranger == nil ? configured : .zero }
+        return configured > .zero ? configured : configuration.joinWait
     }
 }

@@ -1,5 +1,6 @@
 // What an operator reads when members disagree about their data: what has happened, and the way out.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 extension MemberView {
@@ -7,15 +8,15 @@ extension MemberView {
     static let mistakesPage = "docs/operating/after-a-mistake.md"
 
     /// The command that replaces a member.
-    func replacement(of id: NodeID) -> String {
+    func replacement(of id: MemberID) -> String {
         let known = member(id) ?? (id == own.id ? own : nil)
         let name = known.map { $0.name.isEmpty ? "NAME" : $0.name } ?? "NAME"
         let urls = known?.peerURLs.joined(separator: ",") ?? "URL"
-        return "moonctl member replace \(String(id, radix: 16)) \(name) --peer-urls=\(urls) --yes"
+        return "moonctl member replace \(id) \(name) --peer-urls=\(urls) --yes"
     }
 
     /// The final message of a member whose data directory does not belong to its id.
-    func lostDirectory(reportedBy peer: NodeID) -> String {
+    func lostDirectory(reportedBy peer: MemberID) -> String {
         if history?.identity.cause == .restore {
             return """
                 \(describe(peer)) knows another data directory for \(describe(id)): this one was restored beside the running \
@@ -32,7 +33,7 @@ extension MemberView {
     }
 
     /// The final message of a member whose log ends before entries that it has acknowledged.
-    func outdatedDirectory(reportedBy peer: NodeID, knownIndex: LogIndex) -> String {
+    func outdatedDirectory(reportedBy peer: MemberID, knownIndex: LogIndex) -> String {
         """
         \(describe(peer)) knows that this member had all entries up to \(knownIndex) on its disk, but its log ends \
         at \(lastIndex). Either an older copy of the data directory was restored, or the disk lost data that it \
@@ -41,7 +42,7 @@ extension MemberView {
     }
 
     /// The final message of a sole voter whose cluster has gone on without it.
-    func outgrownDirectory(reportedBy peer: NodeID, appliedIndex: LogIndex) -> String {
+    func outgrownDirectory(reportedBy peer: MemberID, appliedIndex: LogIndex) -> String {
         """
         this data directory is an older copy from the time when this member was alone: its log ends at \(lastIndex), and \
         \(describe(peer)) has applied entry \(appliedIndex). \
@@ -49,7 +50,7 @@ extension MemberView {
         """
     }
 
-    func secondLeader(_ known: NodeID, _ other: NodeID, term: Term) -> String {
+    func secondLeader(_ known: MemberID, _ other: MemberID, term: Term) -> String {
         """
         \(describe(known)) and \(describe(other)) are both the leader of term \(term), so a member has voted \
         twice. Either two processes run with copies of one data directory, or an older copy was restored. Nothing was \
@@ -57,7 +58,7 @@ extension MemberView {
         """
     }
 
-    func otherEntry(ofLeader leader: NodeID, at index: LogIndex, commit: LogIndex) -> String {
+    func otherEntry(ofLeader leader: MemberID, at index: LogIndex, commit: LogIndex) -> String {
         """
         the leader, \(describe(leader)), has another entry at index \(index) than this member, where all entries up to \
         \(commit) are committed. This member does not follow it. Keep this data directory, and see \(Self.mistakesPage)
@@ -88,7 +89,7 @@ extension MemberView {
     }
 
     /// The way out for a voter without data that waits for the Hello of other members.
-    func waiting(for awaited: [NodeID]) -> String {
+    func waiting(for awaited: [MemberID]) -> String {
         let names = awaited.map(describe).joined(separator: ", ")
         return history?.identity.cause == .restore
             ? "this restored member waits for \(names). Stop all members of the old cluster, and restore the same backup on each"
@@ -96,7 +97,7 @@ extension MemberView {
     }
 
     /// The way out for a member that reaches too few voters.
-    func lostQuorum(missing: [NodeID]) -> String {
+    func lostQuorum(missing: [MemberID]) -> String {
         let voters = confState.voters.count
         if history?.identity.cause == .etcdImport, history?.identity.isPending == true {
             return

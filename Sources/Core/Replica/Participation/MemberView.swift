@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -8,7 +9,7 @@ struct MemberView {
     /// The members as far as this one has applied the log.
     var members: [Member]
     /// Removed members whose votes are no longer needed.
-    var departed: [NodeID]
+    var departed: [MemberID]
     var confState: ConfState
     /// The end of its log.
     var lastIndex: LogIndex
@@ -22,17 +23,17 @@ struct MemberView {
     /// Whether it has been without a leader for longer than an election takes, and reaches no quorum.
     var hasLostQuorum: Bool
 
-    var id: NodeID { own.id }
+    var id: MemberID { own.id }
     /// Whether the log holds nothing but the initial membership.
     var holdsNothing: Bool { lastIndex <= RaftLog.bootstrap.snapshotIndex }
     var isSoleVoter: Bool { confState.voters == [id] && confState.votersOutgoing.isEmpty }
 
-    func member(_ id: NodeID) -> Member? { members.first { $0.id == id } }
+    func member(_ id: MemberID) -> Member? { members.first { $0.id == id } }
 
     /// For messages: `member 8e9e05c52164694d (n1)`.
-    func describe(_ id: NodeID) -> String {
+    func describe(_ id: MemberID) -> String {
         let name = (member(id) ?? (id == own.id ? own : nil))?.name ?? ""
-        return "member \(String(id, radix: 16))" + (name.isEmpty ? "" : " (\(name))")
+        return "member \(id)" + (name.isEmpty ? "" : " (\(name))")
     }
 }
 

@@ -3,6 +3,7 @@
 // Every peer shows its data directory (IncarnationTable.swift) and its history (`HistorySummary`) in its Hello. A peer
 // with another history is a rival: the two exchange nothing, and at most one side serves (Standing.swift).
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -21,7 +22,7 @@ struct Participation {
     /// Whether this member has been told to leave.
     private(set) var isEvicted = false
     /// What each peer of this history said in its last Hello.
-    private var reported: [NodeID: PeerInfo] = [:]
+    private var reported: [MemberID: PeerInfo] = [:]
     /// Nil once this member takes part.
     private var wait: BootstrapWait?
     private var rivals = Rivals()
@@ -40,17 +41,17 @@ struct Participation {
     var rivalURLs: [String] { rivals.all.flatMap(\.peerURLs) }
 
     /// The members for which this new voter has been waiting for a while; nil if there are none.
-    var overdueMembers: [NodeID]? { wait?.isReported == true ? wait?.awaited : nil }
+    var overdueMembers: [MemberID]? { wait?.isReported == true ? wait?.awaited : nil }
 
     /// The last Hello of a peer; nil if there was none.
-    func info(of peer: NodeID) -> PeerInfo? { reported[peer] }
+    func info(of peer: MemberID) -> PeerInfo? { reported[peer] }
 
     /// Whether the messages of a peer must be dropped.
-    func ignores(_ peer: NodeID) -> Bool { rivals.hasOtherEntries(peer) }
+    func ignores(_ peer: MemberID) -> Bool { rivals.hasOtherEntries(peer) }
 
     /// The level that a member with another history permits; nil if this member is no such rival. It is never admitted, and
     /// must not keep the cluster from the level that has the alarm about it.
-    func permittedFeatureLevel(ofRival peer: NodeID) -> FeatureLevel? {
+    func permittedFeatureLevel(ofRival peer: MemberID) -> FeatureLevel? {
         rivals.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel
     }
 
@@ -67,7 +68,7 @@ struct Participation {
     /// The members of other histories that hold writes which `history` lacks.
     ///
     /// - Parameter time: only rivals that were seen since then count, so an alarm does not return for one that is gone.
-    func membersWithOtherWrites(than history: HistorySummary, since time: UInt64) -> [NodeID] {
+    func membersWithOtherWrites(than history: HistorySummary, since time: Instant) -> [MemberID] {
         rivals.all.filter { $0.seenAt >= time && $0.hasWrites(missingFrom: history) }.map(\.id)
     }
 
@@ -85,7 +86,7 @@ struct Participation {
     /// - Parameters:
     ///   - standing: of this side; its concession is ignored.
     ///   - isConnected: whether this member is in contact with a peer.
-    mutating func review(_ standing: Standing, isConnected: (NodeID) -> Bool, now: UInt64) -> [HandshakeEffect] {
+    mutating func review(_ standing: Standing, isConnected: (MemberID) -> Bool, now: Instant) -> [HandshakeEffect] {
         var standing = standing
         standing.concession = rivals.concession
         let hasPeerConceded = reported.contains { $0.value.standing.concession == .direct && isConnected($0.key) }
@@ -102,7 +103,7 @@ struct Participation {
 
     // MARK: What peers say
 
-    mutating func receive(_ hello: PeerHello, _ view: MemberView, now: UInt64) -> Decision {
+    mutating func receive(_ hello: PeerHello, _ view: MemberView, now: Instant) -> Decision {
         var decision = Decision()
         let check = PeerCheck(hello: hello, own: peerInfo, view: view)
         let rival = check.conflict.map { check.rival($0, now: now) }
@@ -173,7 +174,7 @@ struct Participation {
 
     /// Accepts a peer whose data matches. Records it if both members take part.
     private mutating func admit(
-        _ hello: PeerHello, _ view: MemberView, _ decision: inout Decision, now: UInt64
+        _ hello: PeerHello, _ view: MemberView, _ decision: inout Decision, now: Instant
     ) -> HandshakeRejection? {
         let theirs = hello.peerInfo
         // A joining member hears from the others before it knows that they are members.
@@ -227,7 +228,7 @@ struct Participation {
 
     /// Makes this member wait for the other voters among `members`. Call it before the first Hello is sent.
     mutating func beginWait(
-        for members: [Member], own: NodeID, hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: UInt64
+        for members: [Member], own: MemberID, hasMetCluster: Bool, _ configuration: ReplicaConfiguration, now: Instant
     ) {
         let awaited = members.filter { $0.id != own && !$0.isLearner }.map(\.id)
         wait =
@@ -236,7 +237,7 @@ struct Participation {
     }
 
     /// Runs at each tick while this member waits.
-    mutating func continueWait(_ view: MemberView, now: UInt64) -> Decision {
+    mutating func continueWait(_ view: MemberView, now: Instant) -> Decision {
         var decision = Decision()
         let names = (wait?.awaited ?? []).map(view.describe).joined(separator: ", ")
         switch wait?.tick(now: now) {
@@ -245,12 +246,12 @@ struct Participation {
             decision.warnings.append(
                 """
                 this member is new: it neither votes nor stands for election until it has heard from \(names)\
-                \(limit == 0 ? "" : ", or until \(limit / 1_000_000) ms have passed") (cluster.founding-wait)\
-                \(limit == 0 ? ". They may have the data; start them, or \(MemberView.lostDiskAdvice)" : "")
+                \(limit == .zero ? "" : ", or until \(limit.wholeMilliseconds) ms have passed") (cluster.founding-wait)\
+                \(limit == .zero ? ". They may have the data; start them, or \(MemberView.lostDiskAdvice)" : "")
                 """)
         case .giveUp(let limit):
             decision.warnings.append(
-                "this member continues without \(names), which did not respond for \(limit / 1_000_000) ms (cluster.founding-wait)"
+                "this member continues without \(names), which did not respond for \(limit.wholeMilliseconds) ms (cluster.founding-wait)"
             )
             endWait(view, &decision)
         }

@@ -1,5 +1,6 @@
 // Compares a peer's Hello with this member's own data. These are pure functions; `Participation` draws the consequences.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -9,7 +10,7 @@ struct PeerCheck {
     let own: PeerInfo
     let view: MemberView
 
-    private var peer: NodeID { hello.peer }
+    private var peer: MemberID { hello.peer }
     private var theirs: PeerInfo { hello.peerInfo }
 
     /// How the peer's history differs from this member's. Nil if it does not, if one of the two has none yet, or if the
@@ -106,7 +107,7 @@ struct PeerCheck {
         )
     }
 
-    func rival(_ conflict: Rival.Conflict, now: UInt64) -> Rival {
+    func rival(_ conflict: Rival.Conflict, now: Instant) -> Rival {
         var standing = theirs.standing
         // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
         if theirs.history == nil, hello.hasLeader { standing.activeVoters = 2 }

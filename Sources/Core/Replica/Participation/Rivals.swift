@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -13,7 +14,7 @@ struct Rival: Equatable {
         case beginning
     }
 
-    var id: NodeID
+    var id: MemberID
     var incarnation: UInt64
     /// Its member and addresses, for messages.
     var name: String
@@ -24,7 +25,7 @@ struct Rival: Equatable {
     /// Nil for a release before 0.6.
     var history: HistorySummary?
     var isOlder: Bool
-    var seenAt: UInt64
+    var seenAt: Instant
     /// Whether its id is a voter of this member's membership.
     var isVoter = false
     var peerURLs: [String] = []
@@ -49,7 +50,7 @@ struct Rival: Equatable {
 /// The other histories that this member has met recently, and whether it may serve beside them.
 struct Rivals {
     /// A member dials again within two seconds, so a rival is forgotten soon after its process has stopped.
-    static let lifetimeNanoseconds: UInt64 = 10_000_000_000
+    static let lifetime: Duration = .seconds(10)
     /// More than a cluster has members. Beyond it, each new rival replaces the last one.
     static let maxCount = 32
 
@@ -72,16 +73,16 @@ struct Rivals {
         return true
     }
 
-    mutating func forget(_ id: NodeID, incarnation: UInt64) {
+    mutating func forget(_ id: MemberID, incarnation: UInt64) {
         all.removeAll { $0.id == id && $0.incarnation == incarnation }
     }
 
     /// Whether the messages of a peer must not reach Raft. Only this conflict can arise on an open connection.
-    func hasOtherEntries(_ id: NodeID) -> Bool { all.contains { $0.id == id && $0.conflict == .entries } }
+    func hasOtherEntries(_ id: MemberID) -> Bool { all.contains { $0.id == id && $0.conflict == .entries } }
 
     /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.
-    mutating func decide(_ own: Standing, hasPeerConceded: Bool, now: UInt64) {
-        all.removeAll { now > $0.seenAt &+ Self.lifetimeNanoseconds }
+    mutating func decide(_ own: Standing, hasPeerConceded: Bool, now: Instant) {
+        all.removeAll { now > $0.seenAt + Self.lifetime }
         winner = all.first { !$0.isOutvoted(by: own) && own.loses(to: $0.standing, isRivalOlder: $0.isOlder) }
         concession = winner != nil ? .direct : hasPeerConceded ? .relayed : .none
         guard concession == .none, !own.hasLeader else { return }

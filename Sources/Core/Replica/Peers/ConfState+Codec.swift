@@ -1,5 +1,6 @@
 // Raft's membership in bucket `meta`, key `confState`. It is stored together with the applied index.
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -7,17 +8,18 @@ import MoonraftStateMachine
 extension ConfState: ProtobufRepresentable {
     package init(proto: Format_ConfState) throws(ApplyError) {
         self.init(
-            voters: proto.voters, votersOutgoing: proto.votersOutgoing, learners: proto.learners,
-            learnersNext: proto.learnersNext, autoLeave: proto.autoLeave)
+            voters: proto.voters.map { MemberID($0) }, votersOutgoing: proto.votersOutgoing.map { MemberID($0) },
+            learners: proto.learners.map { MemberID($0) },
+            learnersNext: proto.learnersNext.map { MemberID($0) }, autoLeave: proto.autoLeave)
         guard isWellFormed else { throw .malformed }
     }
 
     package var proto: Format_ConfState {
         .with {
-            $0.voters = voters
-            $0.votersOutgoing = votersOutgoing
-            $0.learners = learners
-            $0.learnersNext = learnersNext
+            $0.voters = voters.map(\.rawValue)
+            $0.votersOutgoing = votersOutgoing.map(\.rawValue)
+            $0.learners = learners.map(\.rawValue)
+            $0.learnersNext = learnersNext.map(\.rawValue)
             $0.autoLeave = autoLeave
         }
     }

@@ -6,13 +6,14 @@
 // the handshake, and a peer is in the table before its first message reaches Raft. An incarnation never changes: a
 // member that has lost its disk gets a new id.
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftRaftCore
 
 /// The known incarnations, by member.
 package struct IncarnationTable: Equatable, Sendable {
     package struct Entry: Equatable, Sendable {
-        package var id: NodeID
+        package var id: MemberID
         package var incarnation: UInt64
 
     }
@@ -26,20 +27,20 @@ package struct IncarnationTable: Equatable, Sendable {
 
     package init() {}
 
-    package subscript(id: NodeID) -> UInt64? { entries.first { $0.id == id }?.incarnation }
+    package subscript(id: MemberID) -> UInt64? { entries.first { $0.id == id }?.incarnation }
 
     /// Adds a member that is not in the table yet.
-    mutating func add(_ id: NodeID, _ incarnation: UInt64) {
+    mutating func add(_ id: MemberID, _ incarnation: UInt64) {
         precondition(self[id] == nil, "member \(id) is already in the incarnation table")
         let position = entries.firstIndex { $0.id > id } ?? entries.endIndex
         entries.insert(Entry(id: id, incarnation: incarnation), at: position)
     }
 
     /// Removes members. Their ids are never used again.
-    mutating func remove(where isGone: (NodeID) -> Bool) { entries.removeAll { isGone($0.id) } }
+    mutating func remove(where isGone: (MemberID) -> Bool) { entries.removeAll { isGone($0.id) } }
 
     /// A member for which the two tables have different incarnations; nil when they agree.
-    package func conflict(with other: IncarnationTable) -> NodeID? {
+    package func conflict(with other: IncarnationTable) -> MemberID? {
         entries.first { entry in other[entry.id].map { $0 != entry.incarnation } ?? false }?.id
     }
 }
@@ -49,15 +50,15 @@ extension IncarnationTable {
     package init?(_ protos: [Format_Incarnation]) {
         guard protos.count <= Self.maxEntries else { return nil }
         for entry in protos {
-            guard entry.member != 0, entry.incarnation != 0, self[entry.member] == nil else { return nil }
-            add(entry.member, entry.incarnation)
+            guard entry.member != 0, entry.incarnation != 0, self[MemberID(entry.member)] == nil else { return nil }
+            add(MemberID(entry.member), entry.incarnation)
         }
     }
 
     package var protos: [Format_Incarnation] {
         entries.map { entry in
             .with {
-                $0.member = entry.id
+                $0.member = entry.id.rawValue
                 $0.incarnation = entry.incarnation
             }
         }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The leader asks a member for the hash of its data directly after the entry at `index`.
@@ -34,9 +35,9 @@ package struct HashReport: Sendable, Equatable {
     package var round: UInt64
     package var hash: UInt64
     /// See `StateMachine.origin`.
-    package var origin: NodeID
+    package var origin: MemberID
 
-    package init(round: UInt64, hash: UInt64, origin: NodeID) {
+    package init(round: UInt64, hash: UInt64, origin: MemberID) {
         self.round = round
         self.hash = hash
         self.origin = origin
@@ -45,8 +46,8 @@ package struct HashReport: Sendable, Equatable {
 
 /// A message that compares the members' data or repairs a member.
 package struct IntegrityMessage: Sendable, Equatable {
-    package var from: NodeID
-    package var to: NodeID
+    package var from: MemberID
+    package var to: MemberID
     package var body: Body
 
     package enum Body: Sendable, Equatable {
@@ -61,7 +62,7 @@ package struct IntegrityMessage: Sendable, Equatable {
         case obsolete
     }
 
-    package init(from: NodeID, to: NodeID, body: Body) {
+    package init(from: MemberID, to: MemberID, body: Body) {
         self.from = from
         self.to = to
         self.body = body
@@ -90,7 +91,7 @@ extension IntegrityMessage.Body {
         case .hashReport(let report):
             writer.varint(report.round)
             writer.varint(report.hash)
-            writer.fixed64(report.origin)
+            writer.fixed64(report.origin.rawValue)
         case .diverged, .obsolete: break
         case .repairRequest(let index): writer.varint(index)
         }
@@ -105,7 +106,8 @@ extension IntegrityMessage.Body {
             self = .hashRequest(HashRequest(round: round, index: index, depth: depth, agreedRound: try reader.varint()))
         case .hashReport:
             self = .hashReport(
-                HashReport(round: try reader.varint(), hash: try reader.varint(), origin: try reader.fixed64()))
+                HashReport(
+                    round: try reader.varint(), hash: try reader.varint(), origin: MemberID(try reader.fixed64())))
         case .diverged: self = .diverged
         case .repairRequest: self = .repairRequest(index: try reader.varint())
         case .oldCompactionHash, .oldHashRequest, .oldHash, .oldHistoryHash:

@@ -1,5 +1,6 @@
 // What members tell each other in a handshake, and what the replica makes of it.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -49,7 +50,7 @@ package struct PeerInfo: Equatable, Sendable {
 
 /// A peer's Hello, or its response to this member's Hello.
 package struct PeerHello: Equatable, Sendable {
-    package var peer: NodeID
+    package var peer: MemberID
     package var peerInfo: PeerInfo
     /// Identifies the handshake that waits for a response; nil when this is a response to this member's own Hello.
     package var handshake: UInt64?
@@ -62,7 +63,7 @@ package struct PeerHello: Equatable, Sendable {
     /// For messages, and to recognize the members of other clusters.
     package var peerURLs: [String] = []
 
-    package init(peer: NodeID, peerInfo: PeerInfo, handshake: UInt64?) {
+    package init(peer: MemberID, peerInfo: PeerInfo, handshake: UInt64?) {
         self.peer = peer
         self.peerInfo = peerInfo
         self.handshake = handshake
@@ -104,7 +105,7 @@ package enum HandshakeEffect: Sendable {
     /// Respond to a Hello. Unless it is rejected, the peer may send messages.
     case response(handshake: UInt64, HandshakeRejection?)
     /// Close the connection on which this peer sends its messages.
-    case disconnect(NodeID)
+    case disconnect(MemberID)
     /// This member must never take part with this data directory again. The text says why.
     case leave(String)
 }

@@ -44,6 +44,7 @@
 //
 //   32, 40, 41 and 44 are the hashes of releases before 0.6. They are ignored.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -89,8 +90,8 @@ extension PeerMessage {
     package func encode(into buffer: UnsafeMutableRawBufferPointer) -> Int {
         var writer = PeerWriter(buffer)
         writer.byte(kind.rawValue)
-        writer.fixed64(from)
-        writer.fixed64(to)
+        writer.fixed64(from.rawValue)
+        writer.fixed64(to.rawValue)
         switch self {
         case .raft(let message):
             writer.varint(message.term)
@@ -115,8 +116,8 @@ extension PeerMessage {
         var reader = PeerReader(bytes)
         let byte = try reader.byte()
         guard let kind = Kind(rawValue: byte) else { throw .unknownKind(byte) }
-        let from = try reader.fixed64()
-        let to = try reader.fixed64()
+        let from = MemberID(try reader.fixed64())
+        let to = MemberID(try reader.fixed64())
         switch kind.family {
         case .raft:
             let term = try reader.varint()

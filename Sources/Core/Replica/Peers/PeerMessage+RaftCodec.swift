@@ -1,5 +1,6 @@
 // The bodies of Raft's messages. PeerMessage+Codec.swift lists their bytes.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -48,7 +49,7 @@ extension PeerMessage {
             let state = metadata.confState
             for ids in [state.voters, state.votersOutgoing, state.learners, state.learnersNext] {
                 writer.varint(UInt64(ids.count))
-                for id in ids { writer.fixed64(id) }
+                for id in ids { writer.fixed64(id.rawValue) }
             }
             writer.bool(state.autoLeave)
         case .newerTerm, .timeoutNow:
@@ -141,11 +142,11 @@ extension PeerMessage {
         return SnapshotMetadata(index: index, term: term, confState: state)
     }
 
-    private static func ids(_ reader: inout PeerReader) throws(PeerMessageError) -> [NodeID] {
+    private static func ids(_ reader: inout PeerReader) throws(PeerMessageError) -> [MemberID] {
         let count = try reader.count(minimumBytes: 8)
-        var ids: [NodeID] = []
+        var ids: [MemberID] = []
         ids.reserveCapacity(count)
-        for _ in 0..<count { ids.append(try reader.fixed64()) }
+        for _ in 0..<count { ids.append(MemberID(try reader.fixed64())) }
         return ids
     }
 }

@@ -1,5 +1,6 @@
 // The bodies of a follower's requests and the leader's responses. PeerMessage+Codec.swift lists their bytes.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -19,7 +20,7 @@ extension PeerMessage {
     }
 
     static func request(
-        _ kind: Kind, _ from: NodeID, _ to: NodeID, _ reader: inout PeerReader
+        _ kind: Kind, _ from: MemberID, _ to: MemberID, _ reader: inout PeerReader
     ) throws(PeerMessageError) -> PeerRequest {
         let term = try reader.varint()
         let run = try reader.varint()
@@ -56,7 +57,7 @@ extension PeerMessage {
     }
 
     static func response(
-        _ kind: Kind, _ from: NodeID, _ to: NodeID, _ reader: inout PeerReader
+        _ kind: Kind, _ from: MemberID, _ to: MemberID, _ reader: inout PeerReader
     ) throws(PeerMessageError) -> PeerResponse {
         let run = try reader.varint()
         let number = try reader.varint()

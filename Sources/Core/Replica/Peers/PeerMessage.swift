@@ -5,6 +5,7 @@
 // only with rejections. The sender learns that a forwarded proposal succeeded when it applies the entry itself
 // (EntryTag.swift).
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -15,7 +16,7 @@ package enum PeerMessage: Sendable, Equatable {
     case response(PeerResponse)
     case integrity(IntegrityMessage)
 
-    package var from: NodeID {
+    package var from: MemberID {
         switch self {
         case .raft(let message): message.from
         case .request(let request): request.from
@@ -24,7 +25,7 @@ package enum PeerMessage: Sendable, Equatable {
         }
     }
 
-    package var to: NodeID {
+    package var to: MemberID {
         switch self {
         case .raft(let message): message.to
         case .request(let request): request.to
@@ -36,8 +37,8 @@ package enum PeerMessage: Sendable, Equatable {
 
 /// A follower's request to the leader of `term`.
 package struct PeerRequest: Sendable, Equatable {
-    package var from: NodeID
-    package var to: NodeID
+    package var from: MemberID
+    package var to: MemberID
     /// The term in which the sender believes that `to` is the leader. A leader of another term rejects the request.
     package var term: Term
     /// The sender's run; different in every run.
@@ -56,7 +57,7 @@ package struct PeerRequest: Sendable, Equatable {
     }
 
     package init(
-        from: NodeID, to: NodeID, term: Term, run: UInt64, number: UInt64, body: Body
+        from: MemberID, to: MemberID, term: Term, run: UInt64, number: UInt64, body: Body
     ) {
         self.from = from
         self.to = to
@@ -69,8 +70,8 @@ package struct PeerRequest: Sendable, Equatable {
 
 /// The leader's response to requests `number ..< number + count` of `run`.
 package struct PeerResponse: Sendable, Equatable {
-    package var from: NodeID
-    package var to: NodeID
+    package var from: MemberID
+    package var to: MemberID
     package var run: UInt64
     package var number: UInt64
     package var count: UInt64
@@ -85,7 +86,7 @@ package struct PeerResponse: Sendable, Equatable {
     }
 
     package init(
-        from: NodeID, to: NodeID, run: UInt64, number: UInt64, count: UInt64, body: Body
+        from: MemberID, to: MemberID, run: UInt64, number: UInt64, count: UInt64, body: Body
     ) {
         self.from = from
         self.to = to

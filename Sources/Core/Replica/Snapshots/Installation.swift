@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// A snapshot that this member is installing. Each step is durable before the next one begins.
@@ -14,10 +15,10 @@ struct Installation {
     }
 
     let metadata: SnapshotMetadata
-    let sender: NodeID
+    let sender: MemberID
     private var stage: Stage
 
-    init(_ metadata: SnapshotMetadata, from sender: NodeID, needsMarker: Bool) {
+    init(_ metadata: SnapshotMetadata, from sender: MemberID, needsMarker: Bool) {
         self.metadata = metadata
         self.sender = sender
         stage = needsMarker ? .accepted : .marked

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The snapshots that a leader owes or sends: what waits for a commit, when a failed transfer is repeated, and how fast
@@ -9,14 +10,11 @@ struct OutgoingSnapshots {
     private var throttle = SnapshotThrottle()
     /// The pace that the host knows.
     private var pace = SnapshotPace()
-    /// The shortest and the longest wait before a failed transfer is repeated, in nanoseconds.
-    private let retryWaits: (first: UInt64, longest: UInt64)
+    /// The shortest and the longest wait before a failed transfer is repeated.
+    private let retryBackoff: Backoff
 
     init(_ configuration: ReplicaConfiguration) {
-        retryWaits = (
-            configuration.snapshotRetryMinimumMilliseconds &* 1_000_000,
-            configuration.snapshotRetryMaximumMilliseconds &* 1_000_000
-        )
+        retryBackoff = Backoff(first: configuration.firstSnapshotRetry, max: configuration.maxSnapshotRetry)
     }
 
     var isOwing: Bool { !owed.isEmpty }
@@ -28,17 +26,17 @@ struct OutgoingSnapshots {
         return owed
     }
 
-    mutating func succeeded(to peer: NodeID) { retries.succeeded(peer) }
+    mutating func succeeded(to peer: MemberID) { retries.succeeded(peer) }
 
     /// - Parameter reusedBytes: set for a transfer that the next one can continue.
-    mutating func failed(to peer: NodeID, reusedBytes: UInt64?, now: UInt64) {
-        retries.failed(peer, reusedBytes: reusedBytes, now: now, first: retryWaits.first, longest: retryWaits.longest)
+    mutating func failed(to peer: MemberID, reusedBytes: UInt64?, now: Instant) {
+        retries.failed(peer, reusedBytes: reusedBytes, now: now, backoff: retryBackoff)
     }
 
     /// The peer is reachable again, so the next attempt will probably succeed.
-    mutating func reconnected(_ peer: NodeID) { retries.endWait(for: peer) }
+    mutating func reconnected(_ peer: MemberID) { retries.endWait(for: peer) }
 
-    mutating func membersChanged(to members: [NodeID]) { retries.keep(members) }
+    mutating func membersChanged(to members: [MemberID]) { retries.keep(members) }
 
     mutating func leaderChanged() {
         retries.removeAll()
@@ -46,14 +44,14 @@ struct OutgoingSnapshots {
     }
 
     /// Records how long a client's request has taken.
-    mutating func observe(nanoseconds: UInt64) { throttle.observe(nanoseconds: nanoseconds) }
+    mutating func observe(_ latency: Duration) { throttle.observe(latency) }
 
     mutating func tick(isTransferring: Bool) { throttle.tick(isTransferring: isTransferring) }
 
     /// The pace that the host must set; nil if it is unchanged.
     ///
     /// - Parameter exempt: the members to which no limit applies; nil if no transfer runs.
-    mutating func updatePace(exempt: (awaited: [NodeID], pressed: [NodeID])?) -> SnapshotPace? {
+    mutating func updatePace(exempt: (awaited: [MemberID], pressed: [MemberID])?) -> SnapshotPace? {
         let next =
             exempt.map {
                 SnapshotPace(bytesPerSecond: throttle.bytesPerSecond, awaited: $0.awaited, pressed: $0.pressed)
@@ -65,7 +63,7 @@ struct OutgoingSnapshots {
     }
 
     /// The members whose failed transfers are to be repeated now. The quorum does not wait for a retry.
-    mutating func takeDueRetries(now: UInt64) -> [NodeID] {
+    mutating func takeDueRetries(now: Instant) -> [MemberID] {
         for peer in pace.awaited { retries.endWait(for: peer) }
         return retries.takeDue(now: now)
     }

@@ -19,11 +19,11 @@ struct SnapshotThrottle {
     /// How many ticks with requests define the usual latency.
     static let historyTicks = 5...50
     /// A latency below this is never a reason to slow down.
-    static let negligibleNanoseconds: UInt64 = 500_000
+    static let negligibleLatency: Duration = .microseconds(500)
 
     /// The slowest request of the last ticks that no transfer disturbed, oldest first.
-    private var history: Deque<UInt64> = []
-    private var slowest: UInt64?
+    private var history: Deque<Duration> = []
+    private var slowest: Duration?
     private var ticksWithoutRequest = idleTicks
     private var rate = initialRate
 
@@ -31,7 +31,7 @@ struct SnapshotThrottle {
     var bytesPerSecond: Int? { ticksWithoutRequest < Self.idleTicks ? rate : nil }
 
     /// Records how long a request has taken.
-    mutating func observe(nanoseconds: UInt64) { slowest = max(slowest ?? 0, nanoseconds) }
+    mutating func observe(_ latency: Duration) { slowest = max(slowest ?? .zero, latency) }
 
     mutating func tick(isTransferring: Bool) {
         if !isTransferring { rate = Self.initialRate }
@@ -52,10 +52,10 @@ struct SnapshotThrottle {
 
     /// The highest latency that does not count as slow; nil while too little is known. It is at least the history's
     /// 90th percentile, or a machine with uneven latencies would always send at the lowest rate.
-    private var tolerated: UInt64? {
+    private var tolerated: Duration? {
         guard history.count >= Self.historyTicks.lowerBound else { return nil }
         let sorted = history.sorted()
         let median = sorted[sorted.count / 2]
-        return max(median &+ median / 2, sorted[sorted.count * 9 / 10], Self.negligibleNanoseconds)
+        return max(median + median / 2, sorted[sorted.count * 9 / 10], Self.negligibleLatency)
     }
 }

@@ -1,12 +1,13 @@
 // Automatic compaction (etcd server/etcdserver/api/v3compactor).
 
 import DequeModule
+import MoonraftBase
 
 /// How the operator wants history to be compacted.
 package enum AutoCompaction: Sendable, Equatable {
     case off
     /// Keep the history of this many milliseconds.
-    case periodic(milliseconds: UInt64)
+    case periodic(Duration)
     /// Keep this many revisions.
     case revision(retention: Int64)
 }
@@ -18,41 +19,41 @@ package enum AutoCompaction: Sendable, Equatable {
 /// keeps the last N revisions and compacts every five minutes.
 package struct AutoCompactor {
     private let mode: AutoCompaction
-    private var samples: Deque<(time: UInt64, revision: Int64)> = []
-    private var nextSample: UInt64 = 0
-    private var nextCompaction: UInt64 = 0
+    private var samples: Deque<(time: Instant, revision: Int64)> = []
+    private var nextSample: Instant = .distantPast
+    private var nextCompaction: Instant = .distantPast
     private var lastCompacted: Int64 = 0
-    private static let revisionInterval: UInt64 = 5 * 60 * 1000
-    private static let maxInterval: UInt64 = 60 * 60 * 1000
+    private static let revisionInterval = Duration.seconds(5 * 60)
+    private static let maxInterval = Duration.seconds(60 * 60)
 
     /// - Parameter now: monotonic milliseconds.
-    package init(_ mode: AutoCompaction, now: UInt64) {
+    package init(_ mode: AutoCompaction, now: Instant) {
         self.mode = mode
         switch mode {
         case .off: break
-        case .periodic(let period): nextCompaction = now &+ period
-        case .revision: nextCompaction = now &+ Self.revisionInterval
+        case .periodic(let period): nextCompaction = now + period
+        case .revision: nextCompaction = now + Self.revisionInterval
         }
     }
 
     /// The revision to compact to now; nil when no compaction is due.
-    package mutating func tick(now: UInt64, currentRevision: Int64) -> Int64? {
+    package mutating func tick(now: Instant, currentRevision: Int64) -> Int64? {
         switch mode {
         case .off:
             return nil
         case .revision(let retention):
             guard now >= nextCompaction else { return nil }
-            nextCompaction = now &+ Self.revisionInterval
+            nextCompaction = now + Self.revisionInterval
             return accept(currentRevision - retention)
         case .periodic(let period):
             let interval = Swift.min(period, Self.maxInterval)
             if now >= nextSample {
-                nextSample = now &+ Swift.max(1, interval / 10)
+                nextSample = now + interval / 10
                 samples.append((now, currentRevision))
             }
             guard now >= nextCompaction else { return nil }
-            nextCompaction = now &+ interval
-            let horizon = now &- period
+            nextCompaction = now + interval
+            let horizon = now - period
             var target: Int64 = 0
             while let first = samples.first, first.time <= horizon {
                 target = first.revision

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// Tracks what the store in memory holds and the backend on disk does not have yet.
@@ -8,17 +9,17 @@ struct BackendSchedule {
     /// Bytes handed to the backend but not yet committed.
     private(set) var frozenBytes = 0
     /// When the commit in progress began; nil if there is none.
-    private(set) var committingSince: UInt64?
+    private(set) var committingSince: Instant?
     /// Whether the commit in progress deletes records.
     private(set) var isCommittingDeletions = false
-    var nextCommit: UInt64 = 0
+    var nextCommit: Instant = .distantPast
     /// The backend holds everything up to this index.
     var releasedIndex: LogIndex
 
     var isCompacting = false
     /// The compaction that is reported to the operator once its records are deleted.
     var compaction: ActiveCompaction?
-    var nextCompactionStep: UInt64 = 0
+    var nextCompactionStep: Instant = .distantPast
     /// Waiters for a physical compaction whose records are not all deleted yet.
     var compactionWaiters: [PendingResponse] = []
     /// Waiters that need everything applied so far in the backend.
@@ -34,7 +35,7 @@ struct BackendSchedule {
         unfrozenBytes += bytes
     }
 
-    mutating func frozen(withDeletions: Bool, now: UInt64) {
+    mutating func frozen(withDeletions: Bool, now: Instant) {
         isCommittingDeletions = withDeletions
         frozenBytes = unfrozenBytes
         unfrozenBytes = 0
@@ -61,7 +62,7 @@ struct BackendSchedule {
 struct ActiveCompaction {
     var revision: Int64
     var by: Requester
-    var since: UInt64
+    var since: Instant
     /// How many compactions this one stands for. A later compaction replaces an unfinished earlier one.
     var requests = 1
     var records = 0

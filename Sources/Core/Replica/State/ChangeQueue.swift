@@ -1,11 +1,12 @@
 import DequeModule
+import MoonraftBase
 
 /// Changes that wait until the leader can propose them.
 struct ChangeQueue {
     struct Queued {
         var list: ChangeList
         var requester: RequestOrigin
-        var since: UInt64
+        var since: Instant
     }
 
     private(set) var queued: Deque<Queued> = []

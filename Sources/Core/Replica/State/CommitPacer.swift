@@ -1,31 +1,32 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// Measures whether a leader's entries are committed quickly. Only then may new entries wait for earlier ones
 /// (`RaftCore.gathersEntries`). Over a slow network or with slow disks they must be pipelined.
 struct CommitPacer {
     /// One quick commit is remembered this long. Under load most commits are slower, and batching helps most there.
-    private static let memoryNanoseconds: UInt64 = 1_000_000_000
+    private static let memory: Duration = .seconds(1)
 
     /// The entry that is being measured, and when it was handed out.
-    private var measured: (index: LogIndex, since: UInt64)?
-    private var quickUntil: UInt64 = 0
+    private var measured: (index: LogIndex, since: Instant)?
+    private var quickUntil: Instant = .distantPast
     /// The longest time that a measured entry has taken since ``takeLatency()``.
-    private var latency: UInt64?
+    private var latency: Duration?
 
-    mutating func takeLatency() -> UInt64? { latency.take() }
+    mutating func takeLatency() -> Duration? { latency.take() }
 
     /// How long the measured entry has been waiting for its commit; nil if there is none.
-    func waited(now: UInt64) -> UInt64? { measured.map { now &- $0.since } }
+    func waited(now: Instant) -> Duration? { measured.map { now - $0.since } }
 
-    mutating func handedOut(_ index: LogIndex, now: UInt64) {
+    mutating func handedOut(_ index: LogIndex, now: Instant) {
         if measured == nil { measured = (index, now) }
     }
 
     /// Whether a recent commit took less than `limit` nanoseconds.
-    mutating func isQuick(commit: LogIndex, limit: UInt64, now: UInt64) -> Bool {
+    mutating func isQuick(commit: LogIndex, limit: Duration, now: Instant) -> Bool {
         if let (index, since) = measured, commit >= index {
-            if now &- since < limit { quickUntil = now &+ Self.memoryNanoseconds }
-            latency = max(latency ?? 0, now &- since)
+            if now - since < limit { quickUntil = now + Self.memory }
+            latency = max(latency ?? .zero, now - since)
             measured = nil
         }
         return now < quickUntil

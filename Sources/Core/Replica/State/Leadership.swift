@@ -1,24 +1,25 @@
 // Reports each change of leaders once, with the reason.
 
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The leader as this member last knew it.
 struct Leadership {
-    private var leader: NodeID?
+    private var leader: MemberID?
     private var term: Term = 0
     /// When the last leader was lost, or the process began.
-    private(set) var leaderlessSince: UInt64
+    private(set) var leaderlessSince: Instant
     /// The member whose message raised the term, and the member to which this leader was then transferring leadership.
-    private var termRaised: (by: NodeID, target: NodeID?)?
+    private var termRaised: (by: MemberID, target: MemberID?)?
     /// When the leader was last heard. Saved before its connection was lost.
-    var heardAt: UInt64?
+    var heardAt: Instant?
     /// How long this member's disk has stalled. Set when it resigns for that reason.
-    var stalled: UInt64?
+    var stalled: Duration?
 
-    init(now: UInt64) { leaderlessSince = now }
+    init(now: Instant) { leaderlessSince = now }
 
     /// A message from `peer` has raised the term.
-    mutating func termRaised(by peer: NodeID, handingOverTo target: NodeID?) {
+    mutating func termRaised(by peer: MemberID, handingOverTo target: MemberID?) {
         termRaised = (peer, target)
     }
 
@@ -28,8 +29,8 @@ struct Leadership {
     ///   - own: this member.
     ///   - heard: when a member was last heard from; nil if it is not connected.
     mutating func changed(
-        to soft: SoftState, own: NodeID, isMember: Bool, now: UInt64, electionNanoseconds: UInt64,
-        heard: (NodeID) -> UInt64?, name: (NodeID) -> MemberName
+        to soft: SoftState, own: MemberID, isMember: Bool, now: Instant, electionTimeout: Duration,
+        heard: (MemberID) -> Instant?, name: (MemberID) -> MemberName
     ) -> [NodeLogEvent] {
         defer {
             if leader != nil, soft.leader == nil { leaderlessSince = now }
@@ -52,11 +53,11 @@ struct Leadership {
                     termRaised.map { raised in
                         let peer = name(raised.by)
                         return raised.target == nil ? .laterTerm(from: peer) : .handedOver(to: peer)
-                    } ?? .noMajority(electionTimeout: electionNanoseconds)
+                    } ?? .noMajority(electionTimeout: electionTimeout)
             } else {
                 // The member that raised the term may have been the first to miss the leader.
-                let silence = (heard(old) ?? heardAt).map { now &- min(now, $0) }
-                if let termRaised, let silence, silence < electionNanoseconds / 2 {
+                let silence = (heard(old) ?? heardAt).map { now - $0 }
+                if let termRaised, let silence, silence < electionTimeout / 2 {
                     loss = .laterTerm(from: name(termRaised.by))
                 } else {
                     loss = .silent(silence)
@@ -68,7 +69,7 @@ struct Leadership {
             logEvents.append(
                 .leaderElected(
                     name(new), term: soft.term, previous: leader.map(name),
-                    withoutLeader: leader == nil ? now &- min(now, leaderlessSince) : 0))
+                    withoutLeader: leader == nil ? now - leaderlessSince : .zero))
         }
         return logEvents
     }

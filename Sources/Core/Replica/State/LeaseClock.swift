@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftStateMachine
 
 /// The clock for leases: the host's monotonic time without the pauses of this process. During a pause (SIGSTOP, a
@@ -5,32 +6,27 @@ import MoonraftStateMachine
 /// lease (etcd issue 15247).
 struct LeaseClock {
     /// Pauses up to this length count as time. It is shorter than the grace period of a lease.
-    private static let toleranceNanoseconds: UInt64 = 250_000_000
+    private static let tolerance: Duration = .milliseconds(250)
 
     /// The clock is read at least once per tick, so a longer step is a pause.
-    private let maxStep: UInt64
-    private var readAt: UInt64
-    private var skipped: UInt64 = 0
+    private let maxStep: Duration
+    private var readAt: Instant
+    private var skipped = Duration.zero
 
-    init(tickNanoseconds: UInt64, now: UInt64) {
-        maxStep = tickNanoseconds &+ Self.toleranceNanoseconds
+    init(tickInterval: Duration, now: Instant) {
+        maxStep = tickInterval + Self.tolerance
         readAt = now
     }
 
-    mutating func read(_ now: UInt64) -> LeaseTime {
-        let step = now > readAt ? now &- readAt : 0
-        if step > maxStep { skipped &+= step &- maxStep }
+    mutating func read(_ now: Instant) -> LeaseTime {
+        let step = now - readAt
+        if step > maxStep { skipped += step - maxStep }
         readAt = max(readAt, now)
-        return LeaseTime(nanoseconds: now &- skipped)
+        return LeaseTime(milliseconds: (now - skipped).uptime.wholeMilliseconds)
     }
 
     /// When the host's clock will reach lease time `time`, if the process does not pause until then.
-    func hostTime(of time: LeaseTime) -> UInt64 {
-        let (nanoseconds, overflow) = UInt64(clamping: time.milliseconds).multipliedReportingOverflow(by: 1_000_000)
-        return overflow ? .max : nanoseconds &+ skipped
+    func hostTime(of time: LeaseTime) -> Instant {
+        Instant.distantPast + (.milliseconds(time.milliseconds) + skipped)
     }
-}
-
-extension LeaseTime {
-    init(nanoseconds: UInt64) { self.init(milliseconds: Int64(clamping: nanoseconds / 1_000_000)) }
 }

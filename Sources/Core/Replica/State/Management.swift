@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The replica's state for managed membership and for a stop that waits.
@@ -5,13 +6,13 @@ struct Management {
     /// Nil if the operator changes the membership.
     var wanted: WantedMembers?
     /// The latest join request for each position in `wanted`, while this member is the leader.
-    var requests: [Int: (request: JoinRequest, at: UInt64)] = [:]
+    var requests: [Int: (request: JoinRequest, at: Instant)] = [:]
     /// When the role of this member last changed.
-    var roleChangedAt: UInt64 = 0
+    var roleChangedAt: Instant = .distantPast
     /// A commit index of at most an election timeout ago. A member that has this entry is caught up.
-    var mark: (index: LogIndex, at: UInt64) = (0, 0)
+    var mark: (index: LogIndex, at: Instant) = (0, .distantPast)
     /// When the learner appeared or last responded.
-    var learner: (id: NodeID, at: UInt64)?
+    var learner: (id: MemberID, at: Instant)?
     /// When this member announced that it will stop.
-    var stopAnnouncedAt: UInt64?
+    var stopAnnouncedAt: Instant?
 }

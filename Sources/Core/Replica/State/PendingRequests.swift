@@ -2,13 +2,14 @@
 // gets a response: when the event it waits for happens, or when it times out.
 
 import DequeModule
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
 /// Who sent a request: a client of this member, or another member on behalf of its own client.
 enum RequestOrigin: Sendable {
     case local(any ResponseWaiter)
-    case peer(NodeID, run: UInt64, number: UInt64)
+    case peer(MemberID, run: UInt64, number: UInt64)
 }
 
 /// A request that only a leader may serve, after it has confirmed its leadership.
@@ -25,9 +26,9 @@ struct ConfirmableRequest {
     }
 
     var kind: Kind
-    var since: UInt64
+    var since: Instant
 
-    init(_ kind: Kind, since: UInt64) {
+    init(_ kind: Kind, since: Instant) {
         self.kind = kind
         self.since = since
     }
@@ -37,10 +38,10 @@ struct ConfirmableRequest {
 enum ParkedRequest {
     case proposal(QueuedProposal)
     case read(ConfirmableRequest)
-    case question(LeaderQuery, any ResponseWaiter, since: UInt64)
-    case changes([MembershipChange], any ResponseWaiter, since: UInt64)
+    case question(LeaderQuery, any ResponseWaiter, since: Instant)
+    case changes([MembershipChange], any ResponseWaiter, since: Instant)
 
-    var since: UInt64 {
+    var since: Instant {
         switch self {
         case .proposal(let proposal): proposal.since
         case .read(let read): read.since
@@ -73,10 +74,10 @@ struct PendingRequests {
     /// Requests whose confirmation is in flight, by read context. Contexts ascend with time.
     var confirming: [(context: UInt64, batch: [ConfirmableRequest])] = []
     /// When the last leader was lost; 0 for never.
-    var leaderLostAt: UInt64 = 0
+    var leaderLostAt: Instant = .distantPast
     /// The leader of this term has rejected requests. Parked requests go to it again at the next tick, not at once.
     /// Otherwise both members would be busy with rejections until a new leader or space is found.
-    var rejection: (term: Term, until: UInt64) = (0, 0)
+    var rejection: (term: Term, until: Instant) = (0, .distantPast)
     /// The last term in which pending requests to earlier leaders were withdrawn.
     var questionsTerm: Term = 0
 
@@ -93,15 +94,15 @@ struct PendingRequests {
         var kind: Kind
         /// The term of the leader to which it was sent.
         var term: Term
-        var since: UInt64
+        var since: Instant
     }
 
-    mutating func add(_ number: UInt64, _ kind: Tagged.Kind, term: Term, since: UInt64) {
+    mutating func add(_ number: UInt64, _ kind: Tagged.Kind, term: Term, since: Instant) {
         tagged[number] = Tagged(kind: kind, term: term, since: since)
         taggedOrder.append(number)
     }
 
-    mutating func park(_ kind: Tagged.Kind, since: UInt64) {
+    mutating func park(_ kind: Tagged.Kind, since: Instant) {
         switch kind {
         case .proposal(let queued): parked.append(.proposal(queued))
         case .question(let question, let waiter): parked.append(.question(question, waiter, since: since))
@@ -138,18 +139,18 @@ struct PendingRequests {
 
 /// A leadership transfer that a client requested.
 struct PendingTransfer {
-    var target: NodeID
+    var target: MemberID
     var waiter: any ResponseWaiter
-    var since: UInt64
+    var since: Instant
 }
 
 /// Repeats a renewal after the checkpoint that must precede it has been applied. Only the replica uses it.
 final class RenewalAfterCheckpoint: ResponseWaiter {
     let id: Int64
     let requester: RequestOrigin
-    let since: UInt64
+    let since: Instant
 
-    init(_ id: Int64, _ requester: RequestOrigin, since: UInt64) {
+    init(_ id: Int64, _ requester: RequestOrigin, since: Instant) {
         self.id = id
         self.requester = requester
         self.since = since

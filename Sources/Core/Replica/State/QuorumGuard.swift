@@ -2,6 +2,7 @@
 // mayRemoveMember and mayPromoteMember in server/etcdserver/server.go, and IsReadyTo… in
 // server/etcdserver/api/membership/cluster.go.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -9,7 +10,7 @@ import MoonraftStateMachine
 struct QuorumGuard {
     /// A voter as the leader sees it.
     struct Voter {
-        var id: NodeID
+        var id: MemberID
         /// Whether it has a name. A member that was added gets its name when it first runs.
         var hasStarted = true
         var isReachable = true
@@ -43,7 +44,7 @@ struct QuorumGuard {
         return reachable < needed ? .unhealthyCluster : nil
     }
 
-    private func rejection(ofRemoving id: NodeID) -> NodeError? {
+    private func rejection(ofRemoving id: MemberID) -> NodeError? {
         guard let gone = voters.first(where: { $0.id == id }) else { return nil }
         let rest = QuorumGuard(voters: voters.filter { $0.id != id })
         let needed = quorum(of: rest.voters.count)

@@ -3,6 +3,8 @@
 // It is off by default. A program that overwrites keys by mistake often fills the quota, and then the history holds
 // the only good values.
 
+import MoonraftBase
+
 /// When to compact because of the quota.
 package struct QuotaCompaction: Sendable, Equatable {
     /// Compact when this percentage of the quota is in use; 0: never.
@@ -21,8 +23,8 @@ package struct QuotaCompactor {
     private let mode: QuotaCompaction
     /// The earliest time of the next compaction, in monotonic milliseconds. It takes some seconds until a
     /// compaction shows in the used space.
-    private var next: UInt64 = 0
-    private static let pause: UInt64 = 10_000
+    private var next = Instant.distantPast
+    private static let pause = Duration.seconds(10)
 
     package init(_ mode: QuotaCompaction) { self.mode = mode }
 
@@ -33,7 +35,7 @@ package struct QuotaCompactor {
     ///   - usedBytes: how much of the quota is in use.
     ///   - quotaBytes: the quota; nil when there is none.
     package mutating func tick(
-        now: UInt64, usedBytes: Int64, quotaBytes: Int64?, currentRevision: Int64, compactRevision: Int64
+        now: Instant, usedBytes: Int64, quotaBytes: Int64?, currentRevision: Int64, compactRevision: Int64
     ) -> Int64? {
         guard mode.percent > 0, now >= next, let quotaBytes,
             Double(usedBytes) * 100 >= Double(quotaBytes) * Double(mode.percent)
@@ -42,7 +44,7 @@ package struct QuotaCompactor {
         // Every compaction visits all keys. If the keys themselves fill the quota, compact only when enough revisions
         // can be deleted.
         guard target > 0, target - max(0, compactRevision) > mode.retention / 10 else { return nil }
-        next = now &+ Self.pause
+        next = now + Self.pause
         return target
     }
 }

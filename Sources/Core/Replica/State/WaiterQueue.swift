@@ -1,14 +1,15 @@
 // The requests that wait for log entries.
 
 import DequeModule
+import MoonraftBase
 import MoonraftRaftCore
 
 /// A command and its time of arrival in nanoseconds.
 package struct QueuedProposal: Sendable {
     package var proposal: Proposal
-    package var since: UInt64
+    package var since: Instant
 
-    package init(proposal: Proposal, since: UInt64) {
+    package init(proposal: Proposal, since: Instant) {
         self.proposal = proposal
         self.since = since
     }
@@ -63,7 +64,7 @@ package struct WaiterQueue {
     }
 
     /// Removes the proposals that arrived before `deadline`. Their entries may still be applied.
-    package mutating func expire(before deadline: UInt64, _ body: (QueuedProposal) -> Void) {
+    package mutating func expire(before deadline: Instant, _ body: (QueuedProposal) -> Void) {
         while let first = slots.first, first.proposal.since < deadline {
             body(slots.removeFirst().proposal)
             expiredCount += 1

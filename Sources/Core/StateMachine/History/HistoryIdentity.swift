@@ -4,6 +4,7 @@
 // The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
 // history begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
 
+import MoonraftBase
 import MoonraftFormats
 
 /// Says which history a copy of the data belongs to, and where that history comes from.
@@ -26,7 +27,7 @@ package struct HistoryIdentity: Equatable, Sendable {
     /// The ids of the histories that this one has forked from, the parent first.
     package private(set) var ancestors: [UInt64] = []
     /// After a restore: members of the cluster that made the backup. They identify a parent that has no id.
-    package private(set) var parentMembers: [UInt64] = []
+    package private(set) var parentMembers: [MemberID] = []
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
     /// The store's revision when the first leader assigned the id.
@@ -43,7 +44,7 @@ package struct HistoryIdentity: Equatable, Sendable {
     /// The history that a restore of this one's backup begins.
     ///
     /// - Parameter members: the ids of the members in the backup.
-    package func restored(from members: [UInt64] = []) -> HistoryIdentity {
+    package func restored(from members: [MemberID] = []) -> HistoryIdentity {
         var child = child(.restore)
         child.parentMembers = Array(members.prefix(Self.maxAncestors))
         return child
@@ -104,7 +105,7 @@ extension HistoryIdentity: ProtobufRepresentable {
         forkIndex = proto.forkIndex
         owesRevision = proto.owesRevision
         firstRevision = proto.firstRevision
-        parentMembers = proto.parentMembers
+        parentMembers = proto.parentMembers.map { MemberID($0) }
     }
 
     package var proto: Format_HistoryIdentity {
@@ -116,7 +117,7 @@ extension HistoryIdentity: ProtobufRepresentable {
             $0.forkIndex = forkIndex
             $0.owesRevision = owesRevision
             $0.firstRevision = firstRevision
-            $0.parentMembers = parentMembers
+            $0.parentMembers = parentMembers.map(\.rawValue)
         }
     }
 }

@@ -1,5 +1,6 @@
 // The commands that change the cluster's plugins, and the check that a write was evaluated by the active ones.
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftWire
 
@@ -43,12 +44,13 @@ extension StateMachine {
             if plugins.pending != nil { effect = .pluginsProposed(activation) }
         case .pluginVote:
             let vote: Format_PluginVote = try decodeProto(body)
-            let ended = try plugins.vote(vote.activation, by: vote.member, rejection: vote.rejection)
+            let ended = try plugins.vote(vote.activation, by: MemberID(vote.member), rejection: vote.rejection)
             if let ended { effect = .pluginsDecided(ended) }
         case .pluginConclude:
             let request: Format_PluginConclusion = try decodeProto(body)
             let ended = plugins.conclude(
-                request.activation, members: memberByID.keys.sorted(), absent: request.absent, by: request.member,
+                request.activation, members: memberByID.keys.sorted(), absent: request.absent.map { MemberID($0) },
+                by: MemberID(request.member),
                 rejection: request.rejection, revision: store.currentRevision)
             if let ended { effect = .pluginsDecided(ended) }
         default: throw .unknownCommand
@@ -109,10 +111,10 @@ extension Command {
     /// A member's response to an activation.
     ///
     /// - Parameter rejection: why the member cannot load the set; empty if it has.
-    package static func pluginVote(_ activation: UInt64, by member: UInt64, rejection: String = "") -> [UInt8] {
+    package static func pluginVote(_ activation: UInt64, by member: MemberID, rejection: String = "") -> [UInt8] {
         let vote = Format_PluginVote.with {
             $0.activation = activation
-            $0.member = member
+            $0.member = member.rawValue
             $0.rejection = rejection
         }
         return encode(kind: .pluginVote, origin: .core, body: vote.encoded)
@@ -124,12 +126,12 @@ extension Command {
     ///   - absent: members that cannot be reached. The set takes effect without their response.
     ///   - rejection: why the activation fails, because of `member`; empty if the set takes effect.
     package static func pluginConclude(
-        _ activation: UInt64, absent: [UInt64], member: UInt64 = 0, rejection: String = ""
+        _ activation: UInt64, absent: [MemberID], member: MemberID = 0, rejection: String = ""
     ) -> [UInt8] {
         let conclusion = Format_PluginConclusion.with {
             $0.activation = activation
-            $0.absent = absent
-            $0.member = member
+            $0.absent = absent.map(\.rawValue)
+            $0.member = member.rawValue
             $0.rejection = rejection
         }
         return encode(kind: .pluginConclude, origin: .core, body: conclusion.encoded)

@@ -1,6 +1,7 @@
 // What the cluster stores about its plugins, and the encodings in the backend and in commands. The messages are those of
 // proto/plugins.proto.
 
+import MoonraftBase
 import MoonraftWire
 
 /// A package that a set of plugins uses.
@@ -98,9 +99,9 @@ package struct PluginActivation: Hashable, Sendable, ProtobufRepresentable {
     /// Whether it returns to the set before the present one.
     package internal(set) var isRollback = false
     /// The members that have checked and loaded the set, sorted.
-    package internal(set) var agreed: [UInt64] = []
+    package internal(set) var agreed: [MemberID] = []
     /// The member that rejected, and why. The reason is empty unless the activation has failed.
-    package internal(set) var member: UInt64 = 0
+    package internal(set) var member: MemberID = 0
     package internal(set) var reason = ""
     /// The store's revision when the set took effect; 0 before.
     package internal(set) var revision: Int64 = 0
@@ -113,8 +114,8 @@ package struct PluginActivation: Hashable, Sendable, ProtobufRepresentable {
 
     package init(proto: Moonraftpb_PluginActivation) {
         self.init(id: proto.id, set: proto.set, isRollback: proto.rollback)
-        agreed = proto.agreed
-        member = proto.member
+        agreed = proto.agreed.map { MemberID($0) }
+        member = MemberID(proto.member)
         reason = proto.reason
         revision = proto.revision
     }
@@ -124,8 +125,8 @@ package struct PluginActivation: Hashable, Sendable, ProtobufRepresentable {
             $0.id = id
             $0.set = set
             $0.rollback = isRollback
-            $0.agreed = agreed
-            $0.member = member
+            $0.agreed = agreed.map(\.rawValue)
+            $0.member = member.rawValue
             $0.reason = reason
             $0.revision = revision
         }

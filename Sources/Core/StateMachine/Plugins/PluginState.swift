@@ -5,6 +5,7 @@
 // reject it alike, and the member that proposed it evaluates it again.
 
 import DequeModule
+import MoonraftBase
 import MoonraftFormats
 
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
@@ -144,7 +145,7 @@ package struct PluginState: Sendable {
     /// Counts the response of a member. A reason ends the activation.
     ///
     /// - Returns: the activation if it has ended.
-    mutating func vote(_ id: UInt64, by member: UInt64, rejection: String) throws(ApplyError) -> PluginActivation? {
+    mutating func vote(_ id: UInt64, by member: MemberID, rejection: String) throws(ApplyError) -> PluginActivation? {
         guard var vote = pending, vote.id == id else { return nil }
         if !rejection.isEmpty { return fail(member, rejection) }
         if vote.agreed.contains(member) { return nil }
@@ -159,7 +160,7 @@ package struct PluginState: Sendable {
     ///
     /// - Returns: the activation if it has ended.
     mutating func conclude(
-        _ id: UInt64, members: some Sequence<UInt64>, absent: [UInt64], by member: UInt64, rejection: String,
+        _ id: UInt64, members: some Sequence<MemberID>, absent: [MemberID], by member: MemberID, rejection: String,
         revision: Int64
     ) -> PluginActivation? {
         guard var vote = pending, vote.id == id else { return nil }
@@ -178,7 +179,7 @@ package struct PluginState: Sendable {
         return end(vote)
     }
 
-    private mutating func fail(_ member: UInt64, _ reason: String) -> PluginActivation? {
+    private mutating func fail(_ member: MemberID, _ reason: String) -> PluginActivation? {
         guard var vote = pending else { return nil }
         vote.member = member
         vote.reason = Self.shortened(reason)

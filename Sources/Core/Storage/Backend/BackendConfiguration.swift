@@ -12,7 +12,7 @@ package struct BackendConfiguration: Sendable {
     /// Whether a new file has checksums. An existing file keeps its format until it is rebuilt.
     package var checksums = true
     /// A ``LongRead`` without progress for this long is ended (`storage.reader-timeout`).
-    package var readerTimeoutNanoseconds: UInt64 = 30_000_000_000
+    package var readerTimeout: Duration = .seconds(30)
 
     package init(mapBytes: UInt64 = 64 << 30, maxReaders: UInt32 = 126) {
         self.mapBytes = mapBytes

@@ -5,6 +5,7 @@
 // checks all long reads between its commits, and releases the commit of one that is over a limit.
 
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 import Synchronization
 
@@ -16,7 +17,7 @@ package final class LongRead: Sendable {
     package struct Overrun: Equatable, Sendable {
         package let purpose: String
         package let limit: Limit
-        package let nanoseconds: UInt64
+        package let duration: Duration
         package let grownBytes: UInt64
     }
 
@@ -24,7 +25,7 @@ package final class LongRead: Sendable {
         let environment: BackendEnvironment
         let release: @Sendable () -> Void
         /// The times of the first check, and of the last one that found progress.
-        var times: (start: UInt64, progress: UInt64)?
+        var times: (start: Instant, progress: Instant)?
     }
 
     /// The file may always grow by this much, if there is room. A larger file may double.
@@ -36,7 +37,7 @@ package final class LongRead: Sendable {
     private let path: String
     private let startBytes: UInt64
     private let maxGrowthBytes: UInt64
-    private let timeoutNanoseconds: UInt64
+    private let timeout: Duration
     private let hasProgressed = Atomic(false)
     private let isOverrun = Atomic(false)
     /// Nil after an overrun, so a reader that hangs does not keep a replaced file open.
@@ -55,7 +56,7 @@ package final class LongRead: Sendable {
         path = environment.path
         startBytes = size
         maxGrowthBytes = min(wanted, room)
-        timeoutNanoseconds = configuration.readerTimeoutNanoseconds
+        timeout = configuration.readerTimeout
         running = Mutex(Running(environment: environment, release: release))
     }
 
@@ -79,7 +80,7 @@ package final class LongRead: Sendable {
     }
 
     /// Ends the read if it is over a limit.
-    func enforceLimits(now: UInt64) -> Overrun? {
+    func enforceLimits(now: Instant) -> Overrun? {
         running.withLock { running in
             guard let read = running else { return nil }
             var times = read.times ?? (start: now, progress: now)
@@ -89,9 +90,9 @@ package final class LongRead: Sendable {
             let limit: Limit
             if grown > maxGrowthBytes {
                 limit = .growth
-            } else if now &- times.progress > timeoutNanoseconds {
+            } else if now - times.progress > timeout {
                 limit = .progress
-            } else if (now &- times.start) / 1_000_000_000 > Self.minimumSeconds + startBytes >> 20 {
+            } else if (now - times.start).wholeSeconds > Self.minimumSeconds + startBytes >> 20 {
                 limit = .duration
             } else {
                 return nil
@@ -99,7 +100,7 @@ package final class LongRead: Sendable {
             isOverrun.store(true, ordering: .sequentiallyConsistent)
             read.release()
             running = nil
-            return Overrun(purpose: purpose, limit: limit, nanoseconds: now &- times.start, grownBytes: grown)
+            return Overrun(purpose: purpose, limit: limit, duration: now - times.start, grownBytes: grown)
         }
     }
 
@@ -146,7 +147,7 @@ extension Backend {
     /// while there is none.
     ///
     /// - Parameter now: monotonic, in nanoseconds.
-    package func enforceReadLimits(now: UInt64) -> [LongRead.Overrun] {
+    package func enforceReadLimits(now: Instant) -> [LongRead.Overrun] {
         longReads.all.compactMap { $0.enforceLimits(now: now) }
     }
 }

@@ -168,7 +168,7 @@ package final class WAL {
         } catch {
             preconditionFailure("\(error.rawValue): \(hardState) on \(state)")
         }
-        encoder.append(.hardState, hardState.term, hardState.vote, hardState.commit)
+        encoder.append(.hardState, hardState.term, hardState.vote.rawValue, hardState.commit)
         if hardState.term != before.term || hardState.vote != before.vote {
             needsSynchronization = true
         }

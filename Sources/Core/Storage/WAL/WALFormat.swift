@@ -35,6 +35,7 @@
 // snapshot {index u64, term u64}; end {last index u64}.
 
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftDisk
 
 enum WALFormat {
@@ -115,10 +116,10 @@ struct WALSegmentHeader: Equatable {
             put(sequence, 16)
             put(firstIndex, 24)
             put(metadata.clusterID, 32)
-            put(metadata.memberID, 40)
+            put(metadata.memberID.rawValue, 40)
             put(metadata.salt, 48)
             put(hardState.term, 56)
-            put(hardState.vote, 64)
+            put(hardState.vote.rawValue, 64)
             put(hardState.commit, 72)
             put(snapshot.index, 80)
             put(snapshot.term, 88)
@@ -163,8 +164,8 @@ struct WALSegmentHeader: Equatable {
         }
         let header = WALSegmentHeader(
             sequence: word(16), firstIndex: word(24),
-            metadata: WALMetadata(clusterID: word(32), memberID: word(40), salt: word(48)),
-            hardState: WALHardState(term: word(56), vote: word(64), commit: word(72)),
+            metadata: WALMetadata(clusterID: word(32), memberID: MemberID(word(40)), salt: word(48)),
+            hardState: WALHardState(term: word(56), vote: MemberID(word(64)), commit: word(72)),
             snapshot: WALSnapshot(index: word(80), term: word(88)),
             previousTerm: word(96), previous: half(120))
         guard header.name == name else {

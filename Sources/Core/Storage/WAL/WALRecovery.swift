@@ -1,6 +1,7 @@
 // Reads a log back and repairs its end. The caller decides whether an unreadable end is cut off; other damage is
 // rejected. docs/internals/storage-format.md, "Recovery", explains the rules.
 
+import MoonraftBase
 import MoonraftDisk
 
 /// One pass over all segments, oldest first. It changes nothing on disk until all checks have passed.
@@ -187,7 +188,7 @@ struct WALRecovery {
             switch record.type {
             case .hardState where payload.count == 24:
                 try state.admitHardState(
-                    WALHardState(term: word(0), vote: word(1), commit: word(2)))
+                    WALHardState(term: word(0), vote: MemberID(word(1)), commit: word(2)))
             case .entry where payload.count >= WALFormat.entryFieldsBytes:
                 let overwrites = try state.admitEntry(index: word(0), term: word(1))
                 let data = UnsafeRawBufferPointer(

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftDisk
 
 /// `DATA/member/term`: what a member must still know when a part of its log cannot be read.
@@ -61,7 +62,9 @@ package final class WALTermFile {
 
     private func store(_ next: Content) throws(DiskError) {
         guard next != content else { return }
-        let words = [next.metadata.clusterID, next.metadata.memberID, next.metadata.salt, next.ceiling, next.lostTerm]
+        let words = [
+            next.metadata.clusterID, next.metadata.memberID.rawValue, next.metadata.salt, next.ceiling, next.lostTerm,
+        ]
         try file.replace(with: words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) })
         content = next
         isDamaged = false
@@ -73,7 +76,7 @@ package final class WALTermFile {
             (0..<5).map { UInt64(littleEndian: raw.loadUnaligned(fromByteOffset: $0 * 8, as: UInt64.self)) }
         }
         return Content(
-            metadata: WALMetadata(clusterID: words[0], memberID: words[1], salt: words[2]), ceiling: words[3],
+            metadata: WALMetadata(clusterID: words[0], memberID: MemberID(words[1]), salt: words[2]), ceiling: words[3],
             lostTerm: words[4])
     }
 }

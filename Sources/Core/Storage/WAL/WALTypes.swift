@@ -1,12 +1,14 @@
+import MoonraftBase
+
 /// The owner of a log. It is stored in every segment and fixed when the log is created.
 package struct WALMetadata: Equatable, Sendable {
     package let clusterID: UInt64
-    package let memberID: UInt64
+    package let memberID: MemberID
     /// A random number that clients cannot know, chosen when the log is created. It is part of every checksum. When a
     /// damaged log is searched for records, a value stored by a client can therefore never be mistaken for one.
     package let salt: UInt64
 
-    package init(clusterID: UInt64, memberID: UInt64, salt: UInt64) {
+    package init(clusterID: UInt64, memberID: MemberID, salt: UInt64) {
         self.clusterID = clusterID
         self.memberID = memberID
         self.salt = salt
@@ -17,10 +19,10 @@ package struct WALMetadata: Equatable, Sendable {
 package struct WALHardState: Equatable, Sendable {
     package var term: UInt64
     /// The member voted for in `term`; 0 for none.
-    package var vote: UInt64
+    package var vote: MemberID
     package var commit: UInt64
 
-    package init(term: UInt64 = 0, vote: UInt64 = 0, commit: UInt64 = 0) {
+    package init(term: UInt64 = 0, vote: MemberID = 0, commit: UInt64 = 0) {
         self.term = term
         self.vote = vote
         self.commit = commit

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 
@@ -40,7 +41,7 @@ struct ChangeFeed {
     /// A notice about events that the plugin will not get. It is delivered before anything else.
     var record: HookEvent?
     var pace = FeedPacer()
-    var behindSince: UInt64?
+    var behindSince: Instant?
     var isStopLogged = false
 
     /// The first revision that a restart must deliver again.

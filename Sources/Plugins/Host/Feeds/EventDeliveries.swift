@@ -8,6 +8,7 @@
 import DequeModule
 import Glibc
 import Logging
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
@@ -138,7 +139,7 @@ final class EventDeliveries {
 
     /// The time of the next delivery, in monotonic nanoseconds; `.max` if all feeds are up to date or wait for their
     /// sinks.
-    var due: UInt64 { feeds.lazy.filter { self.canDeliver($0) }.map(\.pace.retryAt).min() ?? .max }
+    var due: Instant { feeds.lazy.filter { self.canDeliver($0) }.map(\.pace.retryAt).min() ?? .distantFuture }
 
     private func canDeliver(_ feed: ChangeFeed) -> Bool {
         hasMore(feed) && !feed.isHeldUp && (isLeader || !feed.isShared)
@@ -152,7 +153,7 @@ final class EventDeliveries {
     ///
     /// - Returns: whether any feed was due.
     func deliver(to plugins: EventHooks) -> Bool {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         follow()
         let due = feeds.indices.filter { feeds[$0].pace.retryAt <= now && canDeliver(feeds[$0]) }
         if due.isEmpty { return false }
@@ -169,7 +170,7 @@ final class EventDeliveries {
 
     /// Advances leader-only feeds to the leader's positions, and detects when this member becomes the leader.
     private func follow() {
-        let leader = node.status.leader.load(ordering: .relaxed)
+        let leader = MemberID(node.status.leader.load(ordering: .relaxed))
         let wasLeader = isLeader
         isLeader = leader == node.memberID
         if isLeader || !feeds.contains(where: \.isShared) { return }
@@ -239,7 +240,7 @@ final class EventDeliveries {
                 feed.record = record
             }
         } else if batch.next == feed.position {
-            feed.pace.pause(now: monotonicNanoseconds())
+            feed.pace.pause(now: Instant.now)
         }
         feed.position = batch.next
     }
@@ -247,7 +248,7 @@ final class EventDeliveries {
     private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
         -> FeedPacer.Step
     {
-        let step = feed.pace.next(after: outcome, of: count, isRecord: isRecord, now: monotonicNanoseconds())
+        let step = feed.pace.next(after: outcome, of: count, isRecord: isRecord, now: Instant.now)
         if step == .again { feed.statistics.retries += 1 }
         return step
     }
@@ -263,7 +264,7 @@ final class EventDeliveries {
 
     // MARK: - Statistics
 
-    private func note(_ feed: inout ChangeFeed, _ now: UInt64) {
+    private func note(_ feed: inout ChangeFeed, _ now: Instant) {
         if feed.isShared && !isLeader {
             feed.statistics.behind = 0
             feed.statistics.secondsBehind = 0
@@ -281,7 +282,7 @@ final class EventDeliveries {
         } else {
             feed.behindSince = nil
         }
-        feed.statistics.secondsBehind = feed.behindSince.map { Double(now &- $0) / 1e9 } ?? 0
+        feed.statistics.secondsBehind = feed.behindSince.map { (now - $0).inSeconds } ?? 0
         feed.statistics.problem = feed.pace.problem ?? problem
         if feed.pace.isStopped != feed.isStopLogged {
             feed.isStopLogged = feed.pace.isStopped
@@ -295,7 +296,7 @@ final class EventDeliveries {
 
     /// Statistics as of now.
     func statistics() -> [FeedStatistics] {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         for i in feeds.indices { note(&feeds[i], now) }
         return feeds.map(\.statistics)
     }
@@ -305,12 +306,12 @@ final class EventDeliveries {
     /// Gives other systems time to receive the backlog, so a restart repeats nothing.
     ///
     /// - Parameter progress: called repeatedly, so the watchdog does not treat this wait as a stall.
-    func finish(_ plugins: EventHooks, before deadline: UInt64, progress: () -> Void) {
+    func finish(_ plugins: EventHooks, before deadline: Instant, progress: () -> Void) {
         store(plugins)
         func isWaiting(_ feed: ChangeFeed) -> Bool {
             feed.unfinished != feed.durable && feed.remotes.allSatisfy { $0.state.problem == nil }
         }
-        while feeds.contains(where: isWaiting), monotonicNanoseconds() < deadline {
+        while feeds.contains(where: isWaiting), Instant.now < deadline {
             usleep(5_000)
             progress()
             store(plugins)

@@ -1,6 +1,7 @@
 // Provides the events for `on_event` hooks: from the event bus, or from the store's history if a feed is behind.
 
 import DequeModule
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
@@ -47,7 +48,7 @@ final class FeedSource {
     init(node: Node, fatal: @escaping FatalHandler) {
         self.node = node
         self.fatal = fatal
-        source = "\(String(node.clusterID, radix: 16))/\(String(node.memberID, radix: 16))"
+        source = "\(node.clusterID.hexadecimal)/\(node.memberID)"
     }
 
     func take(_ batch: EventBatch) {
@@ -141,7 +142,7 @@ final class FeedSource {
         let event = changes.events[sub]
         var hook = HookEvent(
             type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
-            sub: Int64(sub), time: Double(wallClockNanoseconds()) / 1e9, source: source)
+            sub: Int64(sub), time: timeSince1970().inSeconds, source: source)
         hook.author = changes.author(of: sub)
         hook.reason = (hook.author == nil ? changes.reason : .plugin).pluginName
         changes.with(event.record) { record in
@@ -162,7 +163,7 @@ final class FeedSource {
         let id = sub.map { "\(from).\($0).gap" } ?? "\(from).gap-\(revisions.upperBound)"
         var gap = HookEvent(
             type: "gap", id: id, revision: from, sub: sub ?? 0,
-            time: Double(wallClockNanoseconds()) / 1e9, source: source)
+            time: timeSince1970().inSeconds, source: source)
         gap.fields = [
             ("from", .integer(revisions.lowerBound)), ("to", .integer(revisions.upperBound)), ("reason", .text(reason)),
         ]
@@ -173,7 +174,7 @@ final class FeedSource {
     func clusterEvent(_ event: NodeEvent, number: UInt64) -> HookEvent? {
         var hook = HookEvent(
             type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
-            time: Double(wallClockNanoseconds()) / 1e9, source: source)
+            time: timeSince1970().inSeconds, source: source)
         return hook.describe(event) ? hook : nil
     }
 }

@@ -1,5 +1,6 @@
 // Converts node events into events for `on_event` (docs/plugins/reference.md#events).
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
@@ -24,22 +25,22 @@ extension HookEvent {
             fields = [("raised", .boolean(alarm.raised)), ("alarm", .integer(Int64(alarm.type)))]
         case .leader(let member, let term):
             type = "leader"
-            fields = [("member", .text(String(member, radix: 16))), ("term", .integer(Int64(clamping: term)))]
+            fields = [("member", .text(member.description)), ("term", .integer(Int64(clamping: term)))]
         case .membership(let change):
             type = "member"
-            fields = [("kind", .text(change.kind.rawValue)), ("member", .text(String(change.memberID, radix: 16)))]
+            fields = [("kind", .text(change.kind.rawValue)), ("member", .text(change.memberID.description))]
         case .plugin(let plugin):
             type = "plugin"
             fields = [("kind", .text(plugin.kind.rawValue))]
-        case .slowDisk(let operation, let microseconds):
+        case .slowDisk(let operation, let took):
             type = "slow_disk"
             fields = [
-                ("operation", .text(operation.rawValue)), ("microseconds", .integer(Int64(clamping: microseconds))),
+                ("operation", .text(operation.rawValue)), ("microseconds", .integer(took.wholeMicroseconds)),
             ]
-        case .slowApply(let entries, let microseconds):
+        case .slowApply(let entries, let took):
             type = "slow_apply"
             fields = [
-                ("entries", .integer(Int64(entries))), ("microseconds", .integer(Int64(clamping: microseconds))),
+                ("entries", .integer(Int64(entries))), ("microseconds", .integer(took.wholeMicroseconds)),
             ]
         }
         return true

@@ -1,3 +1,4 @@
+import MoonraftBase
 import Synchronization
 
 /// The positions of the feeds that only the leader delivers.
@@ -12,7 +13,7 @@ package final class SharedFeeds: Sendable {
         var positions: [String: Int64] = [:]
     }
 
-    private let reports = Mutex([UInt64: Report]())
+    private let reports = Mutex([MemberID: Report]())
     private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
     private let reported = Mutex([String]())
 
@@ -22,7 +23,7 @@ package final class SharedFeeds: Sendable {
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
     /// Takes the lines of another member: `TERM ID REVISION`.
-    package func received(_ lines: [String], from member: UInt64) {
+    package func received(_ lines: [String], from member: MemberID) {
         var report = Report()
         for line in lines {
             let parts = line.split(separator: " ")
@@ -36,7 +37,7 @@ package final class SharedFeeds: Sendable {
     }
 
     /// The first revisions that the leader has not delivered, by the id of the binding.
-    func positions(of leader: UInt64, term: UInt64) -> [String: Int64] {
+    func positions(of leader: MemberID, term: UInt64) -> [String: Int64] {
         reports.withLock { reports in
             guard let report = reports[leader], report.term == term else { return [:] }
             return report.positions

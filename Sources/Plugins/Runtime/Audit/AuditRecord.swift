@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftText
 
 /// One stage of one request, as the `audit` hooks see it (docs/plugins/reference.md). The caller never adds a password or
@@ -12,7 +13,7 @@ package struct AuditRecord: Sendable {
     package var id: String
     package var microseconds: Int64
     package var clusterID: UInt64
-    package var memberID: UInt64
+    package var memberID: MemberID
     package var request: PluginRequest
     package var identity: PluginIdentity
     package var decisions: [DecisionRecord] = []
@@ -45,7 +46,7 @@ package struct AuditRecord: Sendable {
     package var totalMicroseconds: Int64 = 0
 
     package init(
-        stage: Stage, id: String, microseconds: Int64, clusterID: UInt64, memberID: UInt64, request: PluginRequest,
+        stage: Stage, id: String, microseconds: Int64, clusterID: UInt64, memberID: MemberID, request: PluginRequest,
         identity: PluginIdentity
     ) {
         self.stage = stage

@@ -113,7 +113,7 @@ package final class AuditRecordJSON {
         out.add(",\"cluster\":\"")
         out.add(hexadecimal: record.clusterID)
         out.add("\",\"member\":\"")
-        out.add(hexadecimal: record.memberID)
+        out.add(hexadecimal: record.memberID.rawValue)
         out.add("\"")
         text("peer", record.identity.peer)
         text("user", record.identity.user)

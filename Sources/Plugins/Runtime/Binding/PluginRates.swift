@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftText
 import Synchronization
 
@@ -82,7 +83,7 @@ package final class PluginRates: Sendable {
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
     /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
-    package func received(_ lines: [String], from member: UInt64, _ clock: PluginClock = .system) {
+    package func received(_ lines: [String], from member: MemberID, _ clock: PluginClock = .system) {
         var taken: [[UInt8]: Int64] = [:]
         for line in lines.prefix(Self.maxReported) {
             let parts = line.split(separator: " ")
@@ -92,7 +93,11 @@ package final class PluginRates: Sendable {
             taken[key] = count
         }
         state.withLock { state in
-            if taken.isEmpty { state.others[member] = nil } else { state.others[member] = (clock.monotonic(), taken) }
+            if taken.isEmpty {
+                state.others[member.rawValue] = nil
+            } else {
+                state.others[member.rawValue] = (clock.monotonic(), taken)
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 // Decides how many events a plugin gets in one call, and when it gets the next ones.
 
+import MoonraftBase
+
 /// The result of one call of `on_event`.
 package enum FeedOutcome: Sendable, Equatable {
     /// The plugin accepted the batch and used this fraction of its budget.
@@ -24,8 +26,7 @@ package struct FeedPacer: Sendable, Equatable {
     package static let attempts = 6
     package static let maxSkipped = 8
     static let firstEvents = 32
-    static let firstWait: UInt64 = 100_000_000
-    static let maxWait: UInt64 = 30_000_000_000
+    static let waits = Backoff(first: .milliseconds(100), max: .seconds(30))
 
     /// What to do after a call.
     package enum Step: Equatable, Sendable {
@@ -40,10 +41,10 @@ package struct FeedPacer: Sendable, Equatable {
     /// The maximum number of events in the next batch.
     package private(set) var events = firstEvents
     /// Monotonic nanoseconds; 0: at once.
-    package private(set) var retryAt: UInt64 = 0
+    package private(set) var retryAt: Instant = .distantPast
     /// Why the last call did not accept its events, or nil.
     package private(set) var problem: String?
-    private var wait = firstWait
+    private var backoff = waits
     private var failures = 0
     private var skipped = 0
 
@@ -56,12 +57,12 @@ package struct FeedPacer: Sendable, Equatable {
     ///   - count: events in the batch.
     ///   - isRecord: the batch was the notice about a skipped event. Its success says nothing about the next event.
     package mutating func next(
-        after outcome: FeedOutcome, of count: Int, isRecord: Bool = false, now: UInt64
+        after outcome: FeedOutcome, of count: Int, isRecord: Bool = false, now: Instant
     ) -> Step {
         switch outcome {
         case .taken(let load):
-            retryAt = 0
-            wait = Self.firstWait
+            retryAt = .distantPast
+            backoff.reset()
             failures = 0
             problem = nil
             if isRecord { return .goOn }
@@ -83,7 +84,7 @@ package struct FeedPacer: Sendable, Equatable {
             problem = text
             if count > 1 {
                 events = count / 2
-                retryAt = 0
+                retryAt = .distantPast
                 return .again
             }
             failures += 1
@@ -92,18 +93,17 @@ package struct FeedPacer: Sendable, Equatable {
                 return .again
             }
             skipped += 1
-            retryAt = 0
-            wait = Self.firstWait
+            retryAt = .distantPast
+            backoff.reset()
             failures = 0
             return .skip
         }
     }
 
     /// A read unexpectedly returned nothing. Retry later.
-    package mutating func pause(now: UInt64) { retryAt = now &+ Self.firstWait }
+    package mutating func pause(now: Instant) { retryAt = now + Self.waits.first }
 
-    private mutating func rest(_ now: UInt64) {
-        retryAt = now &+ wait
-        wait = min(wait * 2, Self.maxWait)
+    private mutating func rest(_ now: Instant) {
+        retryAt = now + backoff.next()
     }
 }

@@ -7,6 +7,7 @@
 // CLUSTER is the cluster's id in hexadecimal, ID the id of a binding, and REVISION the first revision that the binding
 // has not completely received. The file is replaced atomically.
 
+import MoonraftBase
 import MoonraftPluginSinks
 
 /// The file of positions below a sink directory.
@@ -48,7 +49,7 @@ package struct FeedPositions: Sendable {
     /// Replaces the file. After a crash it has these positions or earlier ones.
     package func write(_ positions: [(id: String, revision: Int64)]) throws(SinkError) {
         try file.replace(
-            "moonraft feeds 1 \(String(clusterID, radix: 16))\n"
+            "moonraft feeds 1 \(clusterID.hexadecimal)\n"
                 + positions.map { "\($0.id) \($0.revision)\n" }.joined())
     }
 }

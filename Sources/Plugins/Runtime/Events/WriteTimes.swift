@@ -8,6 +8,7 @@
 // revision is the newest. FIRST and LAST are the times, in seconds since 1970, at which REVISION was noted first and last. A
 // revision was therefore written between LAST of the row before and FIRST of the first row that is not older.
 
+import MoonraftBase
 import MoonraftPluginSinks
 import Synchronization
 
@@ -108,7 +109,7 @@ package final class WriteTimes: Sendable {
         }
     }
 
-    private var header: String { "moonraft times 1 \(String(clusterID, radix: 16))" }
+    private var header: String { "moonraft times 1 \(clusterID.hexadecimal)" }
 
     /// Writes the file if there are new revisions, and otherwise occasionally.
     package func save(now: Double, isLast: Bool = false) throws(SinkError) {

@@ -1,5 +1,7 @@
 // Log fields of rejected requests: the client, its request, the plugin and the reason.
 
+import MoonraftBase
+
 extension HookScope {
     /// The request and its caller, for a log line. It contains keys, but never values.
     package func described(_ hook: PluginHook, _ reason: String) -> [(name: String, value: String)] {
@@ -12,7 +14,7 @@ extension HookScope {
         var fields = [("hook", hook.name), ("rpc", "\(request.rpc.name)")]
         if let op = request.ops.first { fields.append(("key", shown(op.key))) }
         if request.ops.count > 1 { fields.append(("operations", "\(request.ops.count)")) }
-        if request.lease != 0 { fields.append(("lease", String(request.lease, radix: 16))) }
+        if request.lease != 0 { fields.append(("lease", request.lease.hexadecimal)) }
         if !request.name.isEmpty { fields.append(("name", shown(Array(request.name.utf8)))) }
         fields.append(("user", identity.user))
         if !identity.peer.isEmpty { fields.append(("peer", identity.peer)) }

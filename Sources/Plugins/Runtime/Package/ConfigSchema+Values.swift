@@ -1,6 +1,7 @@
 // Checks the values of a binding against the schema and converts them for Lua.
 
 import CMoonraftLua
+import MoonraftBase
 import MoonraftTOML
 import MoonraftText
 
@@ -41,7 +42,7 @@ extension ConfigSchema {
         case .duration:
             guard let text = value.string else { throw expected("a duration as a string, such as \"10s\"") }
             let seconds: Double
-            do { seconds = Double(try SettingText.duration(text).wholeNanoseconds) / 1e9 } catch {
+            do { seconds = try SettingText.duration(text).inSeconds } catch {
                 throw fail(error.message)
             }
             try check(seconds, "seconds", fail)

@@ -20,7 +20,7 @@ struct Dialer: Sendable {
         self.loop = loop
         self.threads = threads
         self.resolver = resolver
-        timeout = .microseconds(Int64(options.timeout * 1e6))
+        timeout = TimeAmount(Duration.seconds(options.timeout))
         credentials = try Self.credentials(options, protocols: protocols)
     }
 

@@ -1,10 +1,11 @@
+import MoonraftBase
+
 /// Decides what to do with a batch after its outcome, and how large the next one is. A pure value.
 ///
 /// A receiver may reject a batch because of a single line. So the batch is halved until one line is left, which becomes
 /// a dead letter. If delivery fails, half of the lines are retried with exponential backoff, starting at 0.2 s.
 struct ExportPacer: Sendable, Equatable {
-    static let firstWait = 0.2
-    static let maxWait = 30.0
+    static let waits = Backoff(first: .milliseconds(200), max: .seconds(30))
     /// The longest delay that a receiver can request, in seconds.
     static let maxRequest = 600.0
 
@@ -18,25 +19,25 @@ struct ExportPacer: Sendable, Equatable {
         case bury(String)
     }
 
-    private let most: Int
+    private let maxLines: Int
     /// Seconds after which undelivered lines become dead letters; 0: never.
     private let patience: Double
     /// The maximum number of lines in the next batch.
     private(set) var lines: Int
     private(set) var problem: String?
-    private var wait = firstWait
+    private var backoff = waits
     private var failingSince: Double?
 
-    init(most: Int, patience: Double) {
-        self.most = max(1, most)
+    init(maxLines: Int, patience: Double) {
+        self.maxLines = max(1, maxLines)
         self.patience = patience
-        lines = self.most
+        lines = self.maxLines
     }
 
     /// Call it when the backlog is empty. It resets the retry deadline and the backoff for later lines.
     mutating func forgetFailures() {
         failingSince = nil
-        wait = Self.firstWait
+        backoff.reset()
     }
 
     /// - Parameters:
@@ -47,13 +48,13 @@ struct ExportPacer: Sendable, Equatable {
         case .received(let received):
             problem = nil
             failingSince = nil
-            wait = Self.firstWait
-            lines = min(most, max(lines, received) * 2)
+            backoff.reset()
+            lines = min(maxLines, max(lines, received) * 2)
             return .drop(received)
         case .busy(let seconds): return .wait(seconds)
         case .rejected(let text):
             failingSince = nil
-            wait = Self.firstWait
+            backoff.reset()
             guard count > 1 else { return .bury(text) }
             lines = max(1, count / 2)
             return .divide
@@ -67,9 +68,8 @@ struct ExportPacer: Sendable, Equatable {
             }
             // A slow receiver may manage fewer lines in time.
             lines = max(1, count / 2)
-            defer { wait = min(wait * 2, Self.maxWait) }
             let asked = min(after ?? 0, Self.maxRequest)
-            return .wait(max(asked, wait * (0.75 + jitter / 2)))
+            return .wait(max(asked, backoff.next().inSeconds * (0.75 + jitter / 2)))
         }
     }
 }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftLogging
 import NIOCore
 import Synchronization
@@ -23,7 +24,7 @@ final class Exporter: @unchecked Sendable {
 
     private var phase = Phase.idle
     private var transport: (any ExportTransport)?
-    private var pace = ExportPacer(most: 1, patience: 0)
+    private var pace = ExportPacer(maxLines: 1, patience: 0)
     /// Incremented when the transport changes, so late outcomes from an earlier transport are ignored.
     private var shift = 0
     private var lines = LogRateLimit()
@@ -50,7 +51,7 @@ final class Exporter: @unchecked Sendable {
         loop.execute { [self] in
             retire()
             transport = make()
-            pace = ExportPacer(most: most, patience: patience)
+            pace = ExportPacer(maxLines: most, patience: patience)
             work()
         }
     }
@@ -150,7 +151,7 @@ final class Exporter: @unchecked Sendable {
     private func settle(_ batch: ExportBatch, _ outcome: ExportOutcome) {
         loop.assertInEventLoop()
         let hadProblem = pace.problem != nil
-        let now = Double(NIODeadline.now().uptimeNanoseconds) / 1e9
+        let now = Duration(NIODeadline.now() - .distantPast).inSeconds
         switch pace.next(after: outcome, of: batch.count, now: now, jitter: .random(in: 0...1)) {
         case .drop(let count):
             drop(batch.first(count))
@@ -173,7 +174,7 @@ final class Exporter: @unchecked Sendable {
     }
 
     private func rest(_ seconds: Double) {
-        phase = .waiting(loop.scheduleTask(in: .microseconds(Int64(seconds * 1e6))) { [self] in work() })
+        phase = .waiting(loop.scheduleTask(in: TimeAmount(Duration.seconds(seconds))) { [self] in work() })
     }
 
     private func bury(_ batch: ExportBatch, _ reason: String, _ now: Double) {
@@ -183,7 +184,7 @@ final class Exporter: @unchecked Sendable {
             // The lines must not be lost, so they stay queued until the disk works again.
             delivery.update { $0.problem = error.message }
             log(.error, "cannot write dead letters", [("error", error.message)])
-            return rest(ExportPacer.maxWait)
+            return rest(ExportPacer.waits.max.inSeconds)
         }
         delivery.update { $0.deadLetters += UInt64(batch.count) }
         if let dropped = lines.take(now: now) {

@@ -1,5 +1,6 @@
 // What an operator can do to the volume of a machine.
 
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -7,7 +8,7 @@ import MoonraftStorage
 
 extension Simulation {
     /// A restore with another token gives each member the id `restoredIDs + address`.
-    static let restoredIDs: NodeID = 1 << 32
+    static let restoredIDs: UInt64 = 1 << 32
 
     /// Stops the process at an address, and deletes all data there.
     func wipe(_ address: Address) {
@@ -80,7 +81,7 @@ extension Simulation {
         trace.write(now, "operator: a backup at entry \(backup.appliedIndex) is restored on \(addresses)")
         let voters = named.map { address in
             Member(
-                id: address + (keepsToken ? 0 : Self.restoredIDs), name: "", peerURLs: [url(of: address)],
+                id: MemberID(address + (keepsToken ? 0 : Self.restoredIDs)), name: "", peerURLs: [url(of: address)],
                 clientURLs: [])
         }
         var meta = backup.meta

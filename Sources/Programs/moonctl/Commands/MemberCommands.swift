@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftBase
 import MoonraftText
 import MoonraftWire
 

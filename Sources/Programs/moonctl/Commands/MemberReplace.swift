@@ -8,6 +8,7 @@
 
 import ArgumentParser
 import Moonraft
+import MoonraftBase
 import MoonraftWire
 
 /// The steps for a given membership.
@@ -90,7 +91,7 @@ struct ReplacePlan: Equatable {
         "moonctl member add \(name) --learner --peer-urls=\(peerURLs.joined(separator: ","))"
     }
 
-    private func hex(_ id: UInt64) -> String { String(id, radix: 16) }
+    private func hex(_ id: UInt64) -> String { id.hexadecimal }
 }
 
 /// The command.
@@ -167,7 +168,7 @@ struct MemberReplace: ClientCommand {
         case .add:
             let added = try await MemberCommands.add(
                 session, name: plan.name, plan.peerURLs, asLearner: true)
-            session.line("Added the learner \(String(added.response.member.id, radix: 16)).")
+            session.line("Added the learner \(added.response.member.id.hexadecimal).")
             return true
         case .start:
             guard isFirst else { return false }
@@ -182,11 +183,11 @@ struct MemberReplace: ClientCommand {
             session.line("Waiting until it has started.")
             return false
         case .promote:
-            if isFirst { session.line("Waiting until \(String(id, radix: 16)) is in sync.") }
+            if isFirst { session.line("Waiting until \(id.hexadecimal) is in sync.") }
             return try await promote(id, session)
         case .remove:
             let removed = try await MemberCommands.remove(session, plan.old)
-            session.line("Removed \(String(removed.id, radix: 16)).")
+            session.line("Removed \(removed.id.hexadecimal).")
             return true
         }
     }
@@ -196,7 +197,7 @@ struct MemberReplace: ClientCommand {
         do throws(CallError) {
             let _: Etcdserverpb_MemberPromoteResponse = try await session.channel.call(
                 .memberPromote, Etcdserverpb_MemberPromoteRequest.with { $0.id = id })
-            session.line("Promoted \(String(id, radix: 16)).")
+            session.line("Promoted \(id.hexadecimal).")
             return true
         } catch {
             if error.reason == .learnerNotReady { return false }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftBase
 import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf
@@ -194,7 +195,7 @@ enum PluginSetCommands {
         let members = list?.members ?? []
         func name(of id: UInt64) -> String {
             let known = members.first { $0.id == id }?.name ?? ""
-            return known.isEmpty ? String(id, radix: 16) : known
+            return known.isEmpty ? id.hexadecimal : known
         }
         if !ended.reason.isEmpty {
             throw CommandError(

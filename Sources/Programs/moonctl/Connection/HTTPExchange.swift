@@ -46,7 +46,7 @@ final class HTTPExchange {
             let open = if let connection { connection } else { try await connect(timeout: timeout) }
             connection = open
             let promise = open.channel.eventLoop.makePromise(of: HTTPClientConnection.Response.self)
-            let timer = open.channel.eventLoop.scheduleTask(in: .nanoseconds(timeout.nanoseconds)) {
+            let timer = open.channel.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
                 promise.fail(ConnectError("no response within \(GoDuration.text(timeout))"))
             }
             defer { timer.cancel() }

@@ -1,4 +1,5 @@
 import Moonraft
+import MoonraftBase
 import MoonraftStateMachine
 
 /// The moment at which clients switch from etcd to the new cluster: etcd rejects writes, the last revisions and the
@@ -52,7 +53,7 @@ struct CutOver {
             throw error
         }
         try await open(signals)
-        let took = (ContinuousClock.now - begin).nanoseconds / 1_000_000
+        let took = (ContinuousClock.now - begin).wholeMilliseconds
         to.line("done: the new cluster accepts writes, from revision \(revision + 1) on. Writes stopped for \(took) ms")
         to.line("etcd rejects writes from now on (alarm CORRUPT). `etcdctl alarm disarm` would open it again")
         // etcd changes its users and roles whatever its alarms are.

@@ -1,5 +1,6 @@
 import AsyncAlgorithms
 import Moonraft
+import MoonraftBase
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftMVCC
@@ -293,7 +294,7 @@ final class Migration {
         if bar.isShown, !hasReportedLevel {
             return bar.move(to: UInt64(max(0, target.last.main)), of: UInt64(goal))
         }
-        let seconds = Double((now - reportedAt).nanoseconds) / 1e9
+        let seconds = (now - reportedAt).inSeconds
         let rate = seconds > 0 ? Int(Double(recordCount) / seconds) : 0
         let end = revision.map { " of \($0)" } ?? ""
         if rate > 0 || !hasReportedLevel { announce("revision \(target.last.main)\(end), \(rate) records/s") }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 import SwiftProtobuf
 
@@ -22,8 +23,8 @@ extension Etcdserverpb_MemberListResponse: Report {
         var object = JSONObject()
         if style.isHex {
             var head = JSONObject()
-            head.set("cluster_id", .string(String(header.clusterID, radix: 16)))
-            head.set("member_id", .string(String(header.memberID, radix: 16)))
+            head.set("cluster_id", .string(header.clusterID.hexadecimal))
+            head.set("member_id", .string(header.memberID.hexadecimal))
             head.set("raft_term", .unsigned(header.raftTerm))
             object.set("header", .object(head))
         } else if hasHeader {
@@ -38,7 +39,7 @@ extension Etcdserverpb_MemberListResponse: Report {
             headings: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"])
         table.rows = members.map { member in
             [
-                String(member.id, radix: 16), member.name.isEmpty ? "unstarted" : "started",
+                member.id.hexadecimal, member.name.isEmpty ? "unstarted" : "started",
                 member.name, member.peerUrls.joined(separator: ","),
                 member.clientUrls.joined(separator: ","), "\(member.isLearner)",
             ]
@@ -61,7 +62,7 @@ extension Etcdserverpb_Member {
     /// With `--hex`, etcdctl spells one name differently.
     fileprivate var hexJSON: JSONValue {
         var object = JSONObject()
-        object.set("ID", .string(String(id, radix: 16)))
+        object.set("ID", .string(id.hexadecimal))
         object.set("name", .string(name))
         object.set("peerURLs", peerUrls.isEmpty ? .null : .array(peerUrls.map { .string($0) }))
         object.set("clientURLS", clientUrls.isEmpty ? .null : .array(clientUrls.map { .string($0) }))

@@ -1,4 +1,5 @@
 import Moonraft
+import MoonraftBase
 import MoonraftProgress
 import MoonraftWire
 
@@ -100,7 +101,7 @@ struct EndpointStatusReport: Report {
             ],
             rows: entries.map { endpoint, status in
                 [
-                    endpoint, String(status.header.memberID, radix: 16), status.version,
+                    endpoint, status.header.memberID.hexadecimal, status.version,
                     ByteSize.text(UInt64(clamping: status.dbSize)),
                     "\(status.leader == status.header.memberID)", "\(status.isLearner)",
                     "\(status.raftTerm)", "\(status.raftIndex)", "\(status.raftAppliedIndex)",

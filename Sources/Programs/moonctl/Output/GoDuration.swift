@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftText
 
 /// Durations in Go's format: `1m30s`, `1.892706ms`, `250µs`.
@@ -14,7 +15,7 @@ enum GoDuration {
     }
 
     static func text(_ duration: Duration) -> String {
-        let total = duration.nanoseconds
+        let total = duration.wholeNanoseconds
         if total == 0 { return "0s" }
         let sign = total < 0 ? "-" : ""
         let size = total.magnitude
@@ -31,14 +32,5 @@ enum GoDuration {
         var digits = GoText.padded(String(value % unit), String(unit).count - 1)
         while digits.last == "0" { digits.removeLast() }
         return "\(value / unit)" + (digits.isEmpty ? "" : "." + digits)
-    }
-}
-
-extension Duration {
-    /// Whole nanoseconds, limited to about ±292 years.
-    var nanoseconds: Int64 {
-        let (seconds, attoseconds) = components
-        let limit = Int64.max / 1_000_000_000 - 1
-        return min(max(seconds, -limit), limit) * 1_000_000_000 + attoseconds / 1_000_000_000
     }
 }

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// Strings in the formats of Go's fmt and strconv. Scripts that use etcdctl parse them.
 enum GoText {
     static func quote(_ text: String) -> String { quote(Array(text.utf8)) }
@@ -59,7 +61,7 @@ enum GoText {
     /// `%016x` of a signed number.
     static func leaseID(_ id: Int64) -> String {
         id < 0
-            ? "-" + padded(String(id.magnitude, radix: 16), 15) : padded(String(id, radix: 16), 16)
+            ? "-" + padded(String(id.magnitude, radix: 16), 15) : padded(id.hexadecimal, 16)
     }
 
     /// `%16x`: at least 16 characters, padded with spaces on the left.

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 import SwiftProtobuf
 
@@ -83,7 +84,7 @@ struct MoveLeaderReport: Report {
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line(
-            "Leadership transferred from \(String(from, radix: 16)) to \(String(to, radix: 16))")
+            "Leadership transferred from \(from.hexadecimal) to \(to.hexadecimal)")
     }
 
     func json(_ style: OutputStyle) -> JSONValue {

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftBase
 import MoonraftWire
 
 extension Moonraftpb_PluginPackage {
@@ -54,7 +55,7 @@ extension Moonraftpb_PluginListResponse: Report {
             notes.append("Set \(pending.set) is checked by the members; \(pending.agreed.count) have agreed")
         }
         if let last = ended.last, !last.reason.isEmpty {
-            notes.append("Set \(last.set) was rejected by member \(String(last.member, radix: 16)): \(last.reason)")
+            notes.append("Set \(last.set) was rejected by member \(last.member.hexadecimal): \(last.reason)")
         }
         return notes
     }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftBase
 
 /// A response as `--output` shows it. It has the fields of etcdctl's JSON, and all of them, also those with default
 /// values. Keys and values are text, ids are hexadecimal as commands take them, and enumerations have names.
@@ -26,7 +27,7 @@ indirect enum ReadableValue: Equatable {
         case .unsigned(let value): self = .number("\(value)")
         case .decimal(let value): self = .number(JSONValue.digits(value))
         case .string(let value): self = .text(value)
-        case .id(let id): self = id == 0 ? .null : .text(String(id, radix: 16))
+        case .id(let id): self = id == 0 ? .null : .text(id.hexadecimal)
         case .lease(let id): self = id == 0 ? .null : .text(GoText.leaseID(id))
         case .choice(_, let name): self = .text(name)
         case .bytes(let bytes):

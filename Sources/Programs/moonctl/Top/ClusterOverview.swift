@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 
 /// What `top` shows: the statistics of a cluster, computed from the responses of its members.
@@ -132,7 +133,7 @@ struct ClusterOverview: Sendable {
     /// The leader knows the lag of its followers. etcd's leader does not report it, but the log indexes show it.
     private static func addLag(_ member: inout Member, _ sample: MemberSample?, _ leader: MemberSample?) {
         guard let leader, leader.status.header.memberID != member.id else { return }
-        let id = String(member.id, radix: 16)
+        let id = member.id.hexadecimal
         func value(_ name: String) -> Double? { leader.metrics?[name].first { $0.labels["To"] == id }?.value }
         member.lagSeconds = value("moonraft_follower_lag_seconds")
         member.lagEntries =

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftWire
 
 /// What one member reports about itself at one time.
@@ -54,7 +55,7 @@ struct MemberHistory: Sendable {
 
     private var pages: (new: MetricsPage, old: MetricsPage, seconds: Double)? {
         guard let new, let old, let newPage = new.metrics, let oldPage = old.metrics else { return nil }
-        let seconds = Double((new.at - old.at).nanoseconds) / 1e9
+        let seconds = (new.at - old.at).inSeconds
         return seconds > 0 ? (new: newPage, old: oldPage, seconds: seconds) : nil
     }
 

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftProgress
 
 /// The overview as text: for the live view, for a single snapshot, and for programs.
@@ -20,7 +21,7 @@ struct TopReport: Report {
         let members = overview.members
         let up = members.count { $0.role != .down }
         let leader = members.first { $0.role == .leader }
-        var head = "Cluster \(String(overview.clusterID, radix: 16))   revision \(overview.revision)"
+        var head = "Cluster \(overview.clusterID.hexadecimal)   revision \(overview.revision)"
         if let keys = overview.keys { head += "   keys \(keys)" }
         var lines = [head]
         let count = "\(up) of \(members.count) members respond"

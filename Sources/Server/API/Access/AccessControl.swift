@@ -3,6 +3,7 @@
 // The loop keeps its own copy of the users and roles, and refreshes it when one atomic value of the node's status
 // changes. So a request costs one atomic load without authentication, and one lookup with a cached token.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -16,11 +17,11 @@ final class AccessControl {
     /// The size of this loop's token cache. At the limit the cache is cleared.
     private static let maxRemembered = 4096
     /// How long a token is cached. The next lookup marks its session as still in use.
-    private static let rememberedNanoseconds: UInt64 = 1_000_000_000
+    private static let rememberedTime: Duration = .seconds(1)
 
     private struct CacheEntry {
         let user: SignedInUser
-        let until: UInt64
+        let until: Instant
     }
 
     private let node: Node
@@ -176,7 +177,7 @@ final class AccessControl {
     /// - Returns: nil if a plugin must read the store first.
     private func find(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool = false) -> Result<SignedInUser, RPCStatus>? {
         guard let token = Self.token(call) else { return certified(call) }
-        let now = call.loop.now.uptimeNanoseconds
+        let now = Instant(call.loop.now)
         if let known = byToken[token], known.until > now { return .success(known.user) }
         let name: AuthName
         if let found = node.tokens.user(of: token, now: now) {
@@ -198,7 +199,7 @@ final class AccessControl {
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
         if byToken.count >= Self.maxRemembered { byToken = [:] }
-        byToken[token] = CacheEntry(user: user, until: now &+ Self.rememberedNanoseconds)
+        byToken[token] = CacheEntry(user: user, until: now + Self.rememberedTime)
         return .success(user)
     }
 

@@ -79,7 +79,7 @@ final class PasswordThread: Sendable {
         var signals: [Signal] = []
         while !isStopping.load(ordering: .relaxed) {
             signals.removeAll(keepingCapacity: true)
-            self.signals.take(into: &signals, deadline: .max)
+            self.signals.take(into: &signals, deadline: .distantFuture)
             while !isStopping.load(ordering: .relaxed), let job = jobs.next() { job(self) }
         }
     }

@@ -1,5 +1,6 @@
 // The user behind a call.
 
+import MoonraftBase
 import MoonraftStateMachine
 
 /// A user with the permissions that it has at one revision of the users and roles. Shared by its requests on one event

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
@@ -18,7 +19,7 @@ final class HookEvaluation {
     /// Set while a hook waits.
     private var suspension: HookChain.Suspension?
     /// In monotonic nanoseconds; nil if no script has run.
-    private var startedAt: UInt64?
+    private var startedAt: Instant?
     private var hasChangedOperations = false
     /// The procedure or timer whose writes `request` holds, once it has run.
     private var script: ScriptRequest?
@@ -76,7 +77,7 @@ final class HookEvaluation {
             hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
             earlier: attempts?.sideEffects)
         if leases != nil || method == .call || chain.skipCachedHooks(request, identity) {
-            startedAt = monotonicNanoseconds()
+            startedAt = Instant.now
         }
     }
 
@@ -154,7 +155,7 @@ final class HookEvaluation {
         guard hasChangedOperations || script != nil || chain.reads != nil || chain.requestRequirements != nil else {
             return nil
         }
-        let now = Double(monotonicNanoseconds()) / 1e9
+        let now = Instant.now.uptime.inSeconds
         draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
             // A dry run takes no room in a lease.
             gate.leasePool.lease(for: $0, keys: calledMethod == .dryRun ? 0 : $1, now: now) {

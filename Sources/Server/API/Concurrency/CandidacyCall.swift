@@ -5,6 +5,7 @@
 // key below NAME/ holds the lock. Client libraries use the same keys, so they share the queue with these calls. The key
 // is deleted if the call ends early or the lease ends.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
@@ -22,7 +23,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         var value: [UInt8] = []
 
         var prefix: [UInt8] { name + [UInt8(ascii: "/")] }
-        var key: [UInt8] { prefix + Array(String(lease, radix: 16).utf8) }
+        var key: [UInt8] { prefix + Array(lease.hexadecimal.utf8) }
 
         /// A LockRequest is a CampaignRequest without a value.
         init(_ message: UnsafeRawBufferPointer) throws(RPCStatus) {

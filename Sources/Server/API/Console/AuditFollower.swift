@@ -8,7 +8,7 @@ import MoonraftPluginTools
 /// Runs each read of an ``AuditTail`` on a separate thread. While a read hangs, the console gets no records, but it
 /// still gets all other data. Confined to the thread of the feed.
 final class AuditFollower {
-    private static let waitNanoseconds: UInt64 = 250_000_000
+    private static let maxWait: Duration = .milliseconds(250)
 
     /// Nil while a thread reads.
     private var tail: AuditTail?
@@ -26,7 +26,7 @@ final class AuditFollower {
             }.detach()
         }
         var finished: [Handover<(tail: AuditTail, lines: AuditTail.Lines)>] = []
-        results.take(into: &finished, deadline: monotonicNanoseconds() &+ Self.waitNanoseconds)
+        results.take(into: &finished, deadline: Instant.now + Self.maxWait)
         tail = finished.first?.value.tail
         return finished.first?.value.lines ?? AuditTail.Lines()
     }

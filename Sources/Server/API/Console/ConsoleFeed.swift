@@ -1,5 +1,6 @@
 // Collects what consoles show, once for all of them.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
@@ -33,7 +34,7 @@ final class ConsoleFeed: Sendable {
     }
 
     private static let maxViewers = 200
-    private static let intervalNanoseconds: UInt64 = 2_000_000_000
+    private static let interval: Duration = .seconds(2)
 
     private let node: Node
     private let options: APIOptions
@@ -82,16 +83,16 @@ final class ConsoleFeed: Sendable {
     private func run() {
         var statistics = ConsoleStatistics(node: node, options: options, peers: peers)
         let activity = ConsoleActivity(node: node, policy: policy)
-        var nextSample: UInt64 = 0
+        var nextSample: Instant = .distantPast
         var woken: [Void] = []
         while true {
             let topics = state.withLock { Set($0.viewers.map(\.topic)) }
             // Do this before another thread can start, because both toggle the collection of decisions.
             if !topics.contains(.activity) { activity.end() }
             if topics.isEmpty && isOver() { return }
-            let now = monotonicNanoseconds()
+            let now = Instant.now
             if now >= nextSample {
-                nextSample = now &+ Self.intervalNanoseconds
+                nextSample = now + Self.interval
                 let samples = sampleLoops()
                 statistics.update(samples.map(\.statistics), now: now)
                 deliver(.statistics, toNew: false) { statistics.latest }

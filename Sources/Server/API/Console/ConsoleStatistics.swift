@@ -1,5 +1,6 @@
 // The statistics of this member that every user may see.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC
@@ -11,7 +12,7 @@ struct ConsoleStatistics {
     private let node: Node
     private let options: APIOptions
     private let peers: @Sendable () -> [PeerCounters]
-    private var before: (time: UInt64, durations: CallDurations)?
+    private var before: (time: Instant, durations: CallDurations)?
     /// The latest message.
     private(set) var latest: [UInt8] = []
 
@@ -21,8 +22,7 @@ struct ConsoleStatistics {
         self.peers = peers
     }
 
-    /// - Parameter now: monotonic nanoseconds.
-    mutating func update(_ loops: [LoopStatistics], now: UInt64) {
+    mutating func update(_ loops: [LoopStatistics], now: Instant) {
         var statistics = Moonraftpb_ConsoleFiguresResponse()
         addState(&statistics)
         for loop in loops {
@@ -35,7 +35,7 @@ struct ConsoleStatistics {
         if var durations = loops.first?.rpc.durations {
             for loop in loops.dropFirst() { durations.add(loop.rpc.durations) }
             if let before {
-                statistics.milliseconds = max(1, (now &- before.time) / 1_000_000)
+                statistics.milliseconds = UInt64(max(1, (now - before.time).wholeMilliseconds))
                 statistics.calls = Method.allCases.compactMap { Self.calls($0, before.durations, durations) }
             }
             before = (now, durations)
@@ -46,7 +46,7 @@ struct ConsoleStatistics {
     private func addState(_ statistics: inout Moonraftpb_ConsoleFiguresResponse) {
         let status = node.status
         statistics.header.clusterID = node.clusterID
-        statistics.header.memberID = node.memberID
+        statistics.header.memberID = node.memberID.rawValue
         statistics.header.revision = node.store.currentRevision
         statistics.header.raftTerm = status.term.load(ordering: .relaxed)
         statistics.leader = status.leader.load(ordering: .relaxed)
@@ -59,14 +59,14 @@ struct ConsoleStatistics {
         statistics.compactRevision = node.store.compactRevision
         statistics.alarms = status.activeAlarms.withLock { $0 }.map { alarm in
             var row = Etcdserverpb_AlarmMember()
-            row.memberID = alarm.member
+            row.memberID = alarm.member.rawValue
             row.alarm = alarm.type == .noSpace ? .nospace : .corrupt
             return row
         }
         let lags = status.followerLag.withLock { $0 }
         statistics.peers = peers().map { peer in
             var row = Moonraftpb_ConsolePeer()
-            row.id = peer.id
+            row.id = peer.id.rawValue
             row.connected = peer[.isActive] == 1
             row.lag = lags.first { $0.member == peer.id }?.entries ?? 0
             return row

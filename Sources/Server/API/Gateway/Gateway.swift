@@ -44,7 +44,7 @@ final class Gateway {
     func servePage(_ method: Method, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
         let call = ServerCall.begin(
             method.id, routes, on: loop, transport: PluginPageCall(responder), metadata: Self.metadata(request),
-            timeoutNanoseconds: request.timeoutNanoseconds, peer: request.peer, share: request.share)
+            timeout: request.timeout, peer: request.peer, share: request.share)
         responder.onClose = { call?.cancel() }
         call?.receive(framed: [0, 0, 0, 0, 0], ends: true)
     }
@@ -54,7 +54,7 @@ final class Gateway {
         _ metadata: [(name: [UInt8], value: [UInt8])], _ loop: ServerLoop
     ) -> GatewayCall {
         // Without the request, whose body is no longer needed then.
-        let timeout = request.timeoutNanoseconds
+        let timeout = request.timeout
         let share = request.share
         // A browser presents its certificate for any web page that triggers a request, so the certificate does not
         // identify the caller. The console's own calls are the exception; they need it only while there are no users.
@@ -64,7 +64,7 @@ final class Gateway {
         return GatewayCall(transport, route, path) { [routes] callTransport in
             ServerCall.begin(
                 route.method.id, routes, on: loop, transport: callTransport, metadata: metadata,
-                timeoutNanoseconds: timeout,
+                timeout: timeout,
                 peer: peer, share: share)
         }
     }

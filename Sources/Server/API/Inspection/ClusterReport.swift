@@ -18,7 +18,7 @@ struct ClusterReport {
             var all = ClusterReport()
             all.add(context.node.options.name, own)
             for other in others {
-                let name = other.member.name.isEmpty ? String(other.member.id, radix: 16) : other.member.name
+                let name = other.member.name.isEmpty ? other.member.id.description : other.member.name
                 switch other.result {
                 case .success(let report): all.add(name, report)
                 case .failure(let failure): all.members.append((name, .with { $0.problem = failure.message }))

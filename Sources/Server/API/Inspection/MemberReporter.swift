@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftAuditView
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
@@ -14,7 +15,7 @@ final class MemberReporter: Sendable {
     /// Each search has a thread. Those on a disk that hangs keep their places.
     static let maxSearches = 8
     /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
-    private static let searchNanoseconds: UInt64 = 2_500_000_000
+    private static let searchTimeout: Duration = .milliseconds(2500)
     private static let timeout = TimeAmount.milliseconds(3500)
     private static let maxRecordBytes = 2 << 20
 
@@ -57,7 +58,7 @@ final class MemberReporter: Sendable {
     }
 
     private static func search(_ request: Moonraftpb_AuditRequest, in directory: String) -> Moonraftpb_MemberReport {
-        let deadline = monotonicNanoseconds() &+ searchNanoseconds
+        let deadline = Instant.now + searchTimeout
         var report = Moonraftpb_MemberReport()
         do {
             let search = AuditSearch(try AuditQuery(request))
@@ -66,7 +67,7 @@ final class MemberReporter: Sendable {
                 // A request has up to two records.
                 let found = try search.newest(
                     in: sink, maxLines: 2 * request.requestLimit, maxBytes: maxRecordBytes / sinks.count
-                ) { monotonicNanoseconds() > deadline }
+                ) { Instant.now > deadline }
                 report.records += found.lines.map { String(decoding: $0, as: UTF8.self) }
                 if found.isCut { report.more = true }
                 if let time = found.stoppedAt { report.problem = "there was no time to search before \(time)" }
@@ -89,7 +90,7 @@ extension AuditQuery {
     init(_ request: Moonraftpb_AuditRequest) throws(RPCStatus) {
         func time(_ text: String) throws(RPCStatus) -> String? {
             if text.isEmpty { return nil }
-            if let time = AuditTime.parse(text, now: Double(wallClockNanoseconds()) / 1e9) { return time }
+            if let time = AuditTime.parse(text, now: timeSince1970().inSeconds) { return time }
             throw RPCStatus(
                 .invalidArgument,
                 "moonraft: expected a time such as 1h, 10:30 or 2026-01-31T10:30:00Z, found \(text.prefix(64).debugDescription)"

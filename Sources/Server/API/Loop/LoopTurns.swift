@@ -1,5 +1,6 @@
 // Runs the replica's turns on an event loop.
 
+import MoonraftBase
 import MoonraftNode
 import NIOCore
 
@@ -14,9 +15,9 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
     private let node: Node
     private var isScheduled = false
     /// The arrival time of the oldest request for which no turn is scheduled, in monotonic nanoseconds.
-    private var waitingSince: UInt64 = 0
+    private var waitingSince: Instant = .distantPast
     /// About the duration of a sync on a fast disk.
-    private static let longRoundNanoseconds: UInt64 = 300_000
+    private static let longRoundTime: Duration = .microseconds(300)
 
     package init(_ loop: any EventLoop, node: Node) {
         self.loop = loop
@@ -29,9 +30,9 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
 
     package func scheduleTurn() {
         loop.assertInEventLoop()
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         if isScheduled {
-            guard now &- waitingSince >= Self.longRoundNanoseconds else { return }
+            guard now - waitingSince >= Self.longRoundTime else { return }
             waitingSince = now
             return node.requestTurn()
         }

@@ -1,6 +1,7 @@
 // Checks whether all members run the same plugins.
 
 import Logging
+import MoonraftBase
 import MoonraftPluginRuntime
 import Synchronization
 
@@ -18,7 +19,7 @@ package final class PluginAgreement: Sendable {
 
     private struct State {
         var own: [String]
-        var peers: [UInt64: Peer] = [:]
+        var peers: [MemberID: Peer] = [:]
     }
 
     private let state: Mutex<State>
@@ -41,7 +42,7 @@ package final class PluginAgreement: Sendable {
     }
 
     /// Sets the plugins that another member reports (`PluginSet.fingerprints`).
-    package func reported(by id: UInt64, name: String, _ plugins: [String]) {
+    package func reported(by id: MemberID, name: String, _ plugins: [String]) {
         state.withLock { state in
             let known = state.peers[id]?.differences ?? []
             state.peers[id] = Peer(name: name, plugins: plugins, differences: known)
@@ -50,13 +51,13 @@ package final class PluginAgreement: Sendable {
     }
 
     /// Forgets members that have left the cluster.
-    package func keep(_ members: some Sequence<UInt64>) {
+    package func keep(_ members: some Sequence<MemberID>) {
         let members = Set(members)
         state.withLock { state in state.peers = state.peers.filter { members.contains($0.key) } }
     }
 
     /// The other members by id, each with the plugins that differ there.
-    var differences: [(id: UInt64, name: String, plugins: [String])] {
+    var differences: [(id: MemberID, name: String, plugins: [String])] {
         state.withLock { state in
             state.peers.sorted { $0.key < $1.key }.map { ($0.key, $0.value.name, $0.value.differences) }
         }
@@ -65,17 +66,17 @@ package final class PluginAgreement: Sendable {
     /// All differences in one line; nil if there are none.
     var summary: String? {
         let lines = differences.filter { !$0.plugins.isEmpty }
-            .map { "member \($0.name) (\(String($0.id, radix: 16))): \(Self.shown($0.plugins))" }
+            .map { "member \($0.name) (\($0.id)): \(Self.shown($0.plugins))" }
         return lines.isEmpty ? nil : lines.joined(separator: " | ")
     }
 
     /// Compares one member's plugins and logs if the differences have changed.
-    private func compare(_ id: UInt64, _ state: inout State) {
+    private func compare(_ id: MemberID, _ state: inout State) {
         guard let peer = state.peers[id] else { return }
         let found = PluginComparison.differences(here: state.own, there: peer.plugins)
         if found == peer.differences { return }
         state.peers[id]?.differences = found
-        var metadata: Logger.Metadata = ["member": "\(String(id, radix: 16))", "name": "\(peer.name)"]
+        var metadata: Logger.Metadata = ["member": "\(id)", "name": "\(peer.name)"]
         if found.isEmpty {
             logger.info("plugins are the same again as on another member", metadata: metadata)
         } else {

@@ -60,12 +60,12 @@ final class SharedCounters: Sendable {
         }
     }
 
-    func hashed(nanoseconds: UInt64) {
-        hashes.withLock { _ in hashDurations.observe(nanoseconds: nanoseconds) }
+    func hashed(in time: Duration) {
+        hashes.withLock { _ in hashDurations.observe(time) }
     }
 
-    func hashedBackend(nanoseconds: UInt64) {
-        hashes.withLock { _ in backendHashDurations.observe(nanoseconds: nanoseconds) }
+    func hashedBackend(in time: Duration) {
+        hashes.withLock { _ in backendHashDurations.observe(time) }
     }
 
     /// Counts a backend copy that begins. Returns false if `limit` copies are already in progress.
@@ -79,8 +79,8 @@ final class SharedCounters: Sendable {
 
     func endCopy() { copies.withLock { $0 -= 1 } }
 
-    func copied(nanoseconds: UInt64) {
-        copies.withLock { _ in copyDurations.observe(nanoseconds: nanoseconds) }
+    func copied(in time: Duration) {
+        copies.withLock { _ in copyDurations.observe(time) }
     }
 
     func write(to out: inout Exposition) {
@@ -125,7 +125,7 @@ final class SharedCounters: Sendable {
             let name = "moonraft_plugin_differences"
             out.family(name, .gauge, "Plugins whose package or binding differs on another member.")
             for peer in peers {
-                out.sample(name, labels: [("member", String(peer.id, radix: 16))], Double(peer.plugins.count))
+                out.sample(name, labels: [("member", peer.id.description)], Double(peer.plugins.count))
             }
         }
     }

@@ -1,11 +1,12 @@
 // The header of every response: {1 cluster_id, 2 member_id, 3 revision, 4 raft_term}.
 
+import MoonraftBase
 import MoonraftKVCodec
 
 /// Writes response headers.
 struct ResponseHeader {
     let clusterID: UInt64
-    let memberID: UInt64
+    let memberID: MemberID
 
     /// The maximum size of a header: tag, length, two ids, revision, term.
     static let maxSize = 2 + 4 * 11
@@ -21,7 +22,7 @@ struct ResponseHeader {
             guard let start = buffer.baseAddress else { return }
             var fields = RawCursor(start + 2)
             fields.int64(1, Int64(bitPattern: clusterID))
-            fields.int64(2, Int64(bitPattern: memberID))
+            fields.int64(2, Int64(bitPattern: memberID.rawValue))
             fields.int64(3, revision)
             fields.int64(4, Int64(bitPattern: term))
             let count = fields.pointer - start

@@ -1,6 +1,7 @@
 // Logs refused connections. The client only sees a closed connection, so the reason must be logged here.
 
 import Logging
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import Synchronization
@@ -9,26 +10,26 @@ import Synchronization
 /// logged. Metrics count all of them.
 final class ConnectionRefusals: Sendable {
     private struct Reason {
-        var quietUntil: UInt64 = 0
+        var quietUntil: Instant = .distantPast
         var unlogged = 0
     }
 
     private let logger: Logger
     private let reasons = Mutex([Reason](repeating: Reason(), count: ConnectionRefusal.allCases.count))
-    private static let quietNanoseconds: UInt64 = 10_000_000_000
+    private static let quietTime: Duration = .seconds(10)
 
     init(_ logger: Logger) { self.logger = logger }
 
     /// May be called on any event loop.
     func note(_ refused: RefusedConnection) {
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         let unlogged = reasons.withLock { reasons -> Int? in
             let index = refused.reason.rawValue
             if now < reasons[index].quietUntil {
                 reasons[index].unlogged += 1
                 return nil
             }
-            defer { reasons[index] = Reason(quietUntil: now &+ Self.quietNanoseconds) }
+            defer { reasons[index] = Reason(quietUntil: now + Self.quietTime) }
             return reasons[index].unlogged
         }
         guard let unlogged else { return }

@@ -104,7 +104,7 @@ enum MetricsEndpoint {
         out.single(
             "etcd_server_is_leader", .gauge,
             "Whether or not this member is a leader. 1 if is, 0 otherwise.",
-            leader == node.memberID ? 1 : 0)
+            leader == node.memberID.rawValue ? 1 : 0)
         out.single(
             "etcd_server_is_learner", .gauge,
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
@@ -206,7 +206,7 @@ enum MetricsEndpoint {
             ("version", ProductVersion.moonraft))
         labelled(
             &out, "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
-            ("server_id", String(node.memberID, radix: 16)))
+            ("server_id", node.memberID.description))
         out.family("etcd_debugging_server_alarms", .gauge, "Alarms for every member in cluster.")
         let active = status.activeAlarms.withLock { $0 }
         let own = [AlarmType.noSpace, .corrupt].map { Alarm(member: node.memberID, type: $0) }
@@ -215,7 +215,7 @@ enum MetricsEndpoint {
             out.sample(
                 "etcd_debugging_server_alarms",
                 labels: [
-                    ("alarm_type", alarm.type.wireName), ("server_id", String(alarm.member, radix: 16)),
+                    ("alarm_type", alarm.type.wireName), ("server_id", alarm.member.description),
                 ],
                 active.contains(alarm) ? 1 : 0)
         }

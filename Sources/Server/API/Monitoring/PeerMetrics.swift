@@ -1,5 +1,6 @@
 // Metrics of the connections to other members (etcd server/etcdserver/api/rafthttp/metrics.go), and of their messages.
 
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
@@ -11,11 +12,11 @@ enum PeerMetrics {
         lag(node.status, &out)
         // Omit families without samples, like etcd's metrics library.
         if peers.isEmpty { return }
-        let own = hex(node.memberID)
+        let own = node.memberID.description
         func links(_ name: String, _ type: MetricType, _ help: String, _ value: (PeerCounters) -> UInt64) {
             out.family(name, type, help)
             for peer in peers {
-                out.sample(name, labels: [("Local", own), ("Remote", hex(peer.id))], Double(value(peer)))
+                out.sample(name, labels: [("Local", own), ("Remote", peer.id.description)], Double(value(peer)))
             }
         }
         links("etcd_network_known_peers", .gauge, "The current number of known peers.") { _ in 1 }
@@ -29,7 +30,7 @@ enum PeerMetrics {
         ) {
             out.family(name, type, help)
             for peer in peers {
-                out.sample(name, labels: [(label, hex(peer.id))], Double(value(peer)))
+                out.sample(name, labels: [(label, peer.id.description)], Double(value(peer)))
             }
         }
         series(
@@ -97,7 +98,7 @@ enum PeerMetrics {
             let histogram = histogram(peer)
             let (counts, sum) = histogram.snapshot
             out.histogram(
-                name, labels: [(label, hex(peer.id))], bounds: histogram.buckets.upperBounds,
+                name, labels: [(label, peer.id.description)], bounds: histogram.buckets.upperBounds,
                 counts: counts, sum: sum)
         }
     }
@@ -125,20 +126,18 @@ enum PeerMetrics {
     private static func lag(_ status: NodeStatus, _ out: inout Exposition) {
         let members = status.followerLag.withLock { $0 }
         if members.isEmpty { return }
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         let entries = "moonraft_follower_lag_entries"
         out.family(entries, .gauge, "Log entries of this leader that the member has not confirmed.")
         for member in members {
-            out.sample(entries, labels: [("To", hex(member.member))], Double(member.entries))
+            out.sample(entries, labels: [("To", member.member.description)], Double(member.entries))
         }
         let seconds = "moonraft_follower_lag_seconds"
         out.family(
             seconds, .gauge, "Age of the oldest log entry that the member has not confirmed; 0 if there is none.")
         for member in members {
-            let age = member.since.map { now > $0 ? now - $0 : 0 } ?? 0
-            out.sample(seconds, labels: [("To", hex(member.member))], Double(age) / 1e9)
+            let age = member.since.map { max(now - $0, .zero) } ?? .zero
+            out.sample(seconds, labels: [("To", member.member.description)], age.inSeconds)
         }
     }
-
-    private static func hex(_ id: UInt64) -> String { String(id, radix: 16) }
 }

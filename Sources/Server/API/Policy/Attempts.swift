@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
@@ -34,7 +35,7 @@ final class Attempts {
     ///
     /// - Parameter roundTrip: how long an entry of this member takes, which depends on its distance from the leader.
     func claimMilliseconds(roundTrip: TimeAmount) -> UInt64 {
-        UInt64(max(Self.shortestClaim, roundTrip * 2).nanoseconds / 1_000_000) << min(losses, Self.maxDoublings)
+        UInt64(Duration(max(Self.shortestClaim, roundTrip * 2)).wholeMilliseconds) << min(losses, Self.maxDoublings)
     }
 
     /// Records that its entry at this index has had a conflict.

@@ -19,7 +19,7 @@ final class AuditTrail {
 
     let outbox: AuditOutbox
     var record: AuditRecord
-    private let admittedAt: UInt64
+    private let admittedAt: Instant
     /// What plugins require for the write; nil if they require nothing.
     private let requirements: RequestRequirements?
     /// What plugins add to the write; nil if they add nothing.
@@ -34,7 +34,7 @@ final class AuditTrail {
 
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
-        _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
+        _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: Instant, _ requirements: RequestRequirements? = nil,
         _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true,
         fate: Disposition = .written
     ) {
@@ -100,9 +100,9 @@ final class AuditTrail {
     func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
         additions?.finish(isApplied: status.code == .ok)
         if !isWanted && fate != .summed { return }
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         record.stage = .completed
-        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        record.microseconds = timeSince1970().wholeMicroseconds
         record.code = Int(status.code.rawValue)
         record.message = status.message
         // Plugin conditions and changed permissions are evaluated when the write is applied.
@@ -110,7 +110,7 @@ final class AuditTrail {
         record.resultRevision = revision
         record.index = index
         record.term = term
-        record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
+        record.raftMicroseconds = (now - admittedAt).wholeMicroseconds
         record.totalMicroseconds = record.hooksMicroseconds &+ record.raftMicroseconds
         let isLimited = fate == .limitedIfRejected && status.code != .ok
         if isLimited { record.isOfUnauthenticatedClient = true }

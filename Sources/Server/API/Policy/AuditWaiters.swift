@@ -37,7 +37,7 @@ final class AuditWaiters {
 
     /// Calls `body` with nil once the record is written, or with an error message.
     func wait(for record: AuditRecord, _ body: @escaping (RPCStatus?) -> Void) {
-        let timeout = TimeAmount.nanoseconds(Int64(thread.watchdog.timeoutNanoseconds))
+        let timeout = TimeAmount(thread.watchdog.timeout)
         let waiter = Waiter(deadline: .now() + timeout) { [thread] failure in
             if let failure { thread.noteRejection(record, failure.message) }
             body(failure)

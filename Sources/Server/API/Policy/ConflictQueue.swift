@@ -57,7 +57,7 @@ final class ConflictQueue {
         if barriers.contains(where: { footprint.writes.contains(where: $0.overlaps) }) { return true }
         claimsEnd = context.status.claims
             .blockedUntil(footprint.writes, by: proposer, seniority: seniority, wakeUp: wakeUp)
-            .map(NIODeadline.uptimeNanoseconds)
+            .map { NIODeadline($0) }
         return claimsEnd != nil
     }
 

@@ -1,5 +1,6 @@
 // Creates the audit records of requests.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -14,7 +15,7 @@ extension PolicyGate {
         let requirements: RequestRequirements?
         let additions: ProposedAdditions?
         /// When the hooks started, in monotonic nanoseconds; nil if no script ran.
-        let startedAt: UInt64?
+        let startedAt: Instant?
     }
 
     /// Creates the audit records of a decision.
@@ -31,10 +32,10 @@ extension PolicyGate {
         let changesEntry = decided.requirements != nil || decided.additions != nil
         guard isRecorded || changesEntry else { return (nil, nil) }
 
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         var record = newRecord(request, identity)
         record.decisions = decided.records
-        if let startedAt = decided.startedAt { record.hooksMicroseconds = Int64(clamping: (now &- startedAt) / 1000) }
+        if let startedAt = decided.startedAt { record.hooksMicroseconds = (now - startedAt).wholeMicroseconds }
         if let rejection {
             record.isAllowed = false
             record.code = Int(rejection.code.rawValue)
@@ -56,7 +57,7 @@ extension PolicyGate {
                 isWanted: needs.completed != .none, isRecorded: isRecorded)
         }
         if needs.decided == .none { return (nil, trail) }
-        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        record.microseconds = timeSince1970().wholeMicroseconds
         if needs.decided == .required && outbox.isRequired(record) { return (record, trail) }
         outbox.add(record)
         return (nil, trail)
@@ -108,7 +109,7 @@ extension PolicyGate {
             fate = outbox.node.admitsUnauthenticated() ? .written : .summed
         }
         return AuditTrail(
-            outbox, record, admittedAt: monotonicNanoseconds(), isWanted: isWanted, isRecorded: isWanted,
+            outbox, record, admittedAt: Instant.now, isWanted: isWanted, isRecorded: isWanted,
             fate: fate)
     }
 }

@@ -1,5 +1,6 @@
 // Identifies clients by token, by password, or by their connection.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -104,7 +105,7 @@ extension PolicyGate {
     /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
     private func lastIdentity(_ call: ServerCall, _ token: [UInt8]) -> PluginIdentity? {
         guard let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
-            known.until > Double(wallClockNanoseconds()) / 1e9
+            known.until > timeSince1970().inSeconds
         else { return nil }
         return known.identity
     }

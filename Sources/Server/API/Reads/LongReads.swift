@@ -74,8 +74,8 @@ final class LongReads {
                 var about = read.message.withUnsafeBytes {
                     SlowRequest(range: $0, keys: keys, responseBytes: responseBytes)
                 }
-                about.steps.confirm = UInt64(max(0, (begun - read.call.arrivedAt).nanoseconds))
-                about.steps.read = UInt64(max(0, (context.loop.now - begun).nanoseconds))
+                about.steps.confirm = Duration(begun - read.call.arrivedAt)
+                about.steps.read = Duration(context.loop.now - begun)
                 return about
             }
             do {

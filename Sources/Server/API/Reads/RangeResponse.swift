@@ -127,7 +127,7 @@ final class RangeResponseSender: CallHandler {
     /// A client that reads slowly must not keep old versions forever.
     private func delayedCompaction(_ call: ServerCall) {
         let now = context.loop.eventLoop.now
-        let timeout = TimeAmount.nanoseconds(Int64(clamping: context.node.options.backend.readerTimeoutNanoseconds))
+        let timeout = TimeAmount(context.node.options.backend.readerTimeout)
         let deadline = compactionDeadline ?? now + timeout
         compactionDeadline = deadline
         guard now >= deadline else { return }

@@ -54,7 +54,7 @@ package final class RangeThread: Sendable {
         var batch: [Job] = []
         while true {
             batch.removeAll(keepingCapacity: true)
-            jobs.take(into: &batch, deadline: .max)
+            jobs.take(into: &batch, deadline: .distantFuture)
             for job in batch {
                 guard case .read(let work) = job else { return }
                 work(reader)

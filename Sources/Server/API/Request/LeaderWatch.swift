@@ -92,7 +92,7 @@ final class LeaderWatch {
     }
 
     private var electionTimeout: TimeAmount {
-        .milliseconds(Int64(clamping: context.node.options.electionTimeoutMilliseconds))
+        TimeAmount(context.node.options.replica.electionTimeout)
     }
 
     private func startTimer() {

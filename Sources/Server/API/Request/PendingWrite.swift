@@ -1,5 +1,6 @@
 // Requests that wait for the replica. They travel there and back.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
@@ -29,7 +30,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     func isLate(_ proposal: SlowProposal) { late = proposal }
 
     private func description(_ changed: EventBatch? = nil) -> SlowRequest {
-        SlowRequest(late, changed, arrivedAt: request.call.arrivedAt.uptimeNanoseconds)
+        SlowRequest(late, changed, arrivedAt: Instant(request.call.arrivedAt))
     }
 
     func replicaResponded(_ response: ReplicaResponse) {

@@ -12,7 +12,7 @@ extension LoopContext {
     func generatedHeader(revision: Int64? = nil) -> Etcdserverpb_ResponseHeader {
         var header = Etcdserverpb_ResponseHeader()
         header.clusterID = node.clusterID
-        header.memberID = node.memberID
+        header.memberID = node.memberID.rawValue
         header.revision = revision ?? node.store.currentRevision
         header.raftTerm = term
         return header

@@ -1,6 +1,7 @@
 // Describes slow requests for the log. The data comes from bytes that exist anyway: the log entry of a write, the
 // message of a read. They are parsed only if the request was slow. Values are counted but never shown.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftReplica
@@ -8,15 +9,15 @@ import MoonraftStateMachine
 
 extension SlowRequest {
     /// Describes a write by its log entry if the log was the slow part, otherwise by the first key that it changed.
-    init(_ proposal: SlowProposal?, _ changed: EventBatch?, arrivedAt: UInt64) {
+    init(_ proposal: SlowProposal?, _ changed: EventBatch?, arrivedAt: Instant) {
         self.init()
         guard let proposal else {
             guard let changed, let event = changed.events.first else { return }
             key = changed.with(event.record) { (try? KeyValueView($0))?.key.array ?? [] }
             return
         }
-        steps.queue = proposal.since &- min(proposal.since, arrivedAt)
-        steps.log = proposal.until &- proposal.since
+        steps.queue = proposal.since - min(proposal.since, arrivedAt)
+        steps.log = proposal.until - proposal.since
         steps.lackedLeader = proposal.lackedLeader
         proposal.entry.withUnsafeBytes { entry in
             guard let command = try? Command.parse(entry) else { return }

@@ -4,6 +4,7 @@
 // is allowed. As in etcd, headers have revision 0.
 
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
@@ -28,9 +29,9 @@ final class ClusterService {
         let add: Etcdserverpb_MemberAddRequest = try decodeMessage(message)
         request.admit(.memberAdd, message) { [self] request, _ in
             let urls = try Self.checked(add.peerUrls)
-            let id = Identity.memberID(peerURLs: urls, joinedAt: wallClockNanoseconds() / 1_000_000_000)
+            let id = Identity.memberID(peerURLs: urls, joinedAt: timeSince1970().wholeSeconds)
             let member = Member(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: add.isLearner)
-            request.trail?.describe(nil, [("member", .id(id)), ("learner", .boolean(add.isLearner))])
+            request.trail?.describe(nil, [("member", .id(id.rawValue)), ("learner", .boolean(add.isLearner))])
             try change(request, .add(member)) { [context] members in
                 var response = Etcdserverpb_MemberAddResponse()
                 response.header = context.generatedHeader(revision: 0)
@@ -44,7 +45,7 @@ final class ClusterService {
     func memberRemove(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let remove: Etcdserverpb_MemberRemoveRequest = try decodeMessage(message)
         request.admit(.memberRemove, message) { [self] request, _ in
-            try change(request, .remove(remove.id)) { [context] members in
+            try change(request, .remove(MemberID(remove.id))) { [context] members in
                 var response = Etcdserverpb_MemberRemoveResponse()
                 response.header = context.generatedHeader(revision: 0)
                 response.members = members
@@ -57,7 +58,9 @@ final class ClusterService {
         let promote: Etcdserverpb_MemberPromoteRequest = try decodeMessage(message)
         let sharedCounters = context.sharedCounters
         request.admit(.memberPromote, message) { [self] request, _ in
-            try change(request, .promote(promote.id), rejected: { sharedCounters.promoted(failure: $0.message) }) {
+            try change(
+                request, .promote(MemberID(promote.id)), rejected: { sharedCounters.promoted(failure: $0.message) }
+            ) {
                 [context] members in
                 sharedCounters.promoted(failure: nil)
                 var response = Etcdserverpb_MemberPromoteResponse()
@@ -76,7 +79,7 @@ final class ClusterService {
             let urls = try Self.checked(update.peerUrls)
             if update.id == 0 { throw ApplyError.memberNotFound }
             request.propose(
-                Command.memberURLs(id: update.id, urls, caller: request.caller), showsRevision: false,
+                Command.memberURLs(id: MemberID(update.id), urls, caller: request.caller), showsRevision: false,
                 requester: request.requester)
         }
     }

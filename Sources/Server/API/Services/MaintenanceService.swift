@@ -1,5 +1,6 @@
 // etcdserverpb.Maintenance without Snapshot.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
@@ -53,7 +54,7 @@ final class MaintenanceService {
         response.downgradeInfo = Etcdserverpb_DowngradeInfo()
         if response.leader == 0 { response.errors.append("etcdserver: no leader") }
         for alarm in alarms {
-            response.errors.append("memberID:\(alarm.member) alarm:\(alarm.type.wireName) ")
+            response.errors.append("memberID:\(alarm.member.rawValue) alarm:\(alarm.type.wireName) ")
         }
         if status.isDamaged.load(ordering: .relaxed) { response.errors.append("moonraft: the database is damaged") }
         return response
@@ -103,8 +104,8 @@ final class MaintenanceService {
                 guard case .committedToBackend = result else { throw RPCStatus.unexpected(result) }
                 guard request.call.isOpen else { throw RPCStatus.abandoned }
                 request.onBackend { [counters = context.sharedCounters] backend throws -> UInt32 in
-                    let start = monotonicNanoseconds()
-                    defer { counters.hashedBackend(nanoseconds: monotonicNanoseconds() &- start) }
+                    let start = Instant.now
+                    defer { counters.hashedBackend(in: Instant.now - start) }
                     do throws(BackendError) {
                         return try backend.hash(comparing: Self.compared)
                     } catch {
@@ -127,8 +128,8 @@ final class MaintenanceService {
         let sharedCounters = context.sharedCounters
         request.admit(.hashKV, message) { [context] request, _ in
             request.onBackend { _ in
-                let start = monotonicNanoseconds()
-                defer { sharedCounters.hashed(nanoseconds: monotonicNanoseconds() &- start) }
+                let start = Instant.now
+                defer { sharedCounters.hashed(in: Instant.now - start) }
                 do {
                     return try node.store.hash(revision: revision, reader: try node.makeReader())
                 } catch let error as MVCCError {
@@ -191,7 +192,7 @@ final class MaintenanceService {
     func moveLeader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let move: Etcdserverpb_MoveLeaderRequest = try decodeMessage(message)
         request.admit(.moveLeader, message) { [context] request, _ in
-            request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { response in
+            request.ask({ context.node.transferLeadership(to: MemberID(move.targetID), $0) }) { response in
                 guard case .leadershipTransferred = response else { throw RPCStatus.unexpected(response) }
                 // As in etcd, only this response has no header.
                 request.respond(Etcdserverpb_MoveLeaderResponse().encoded)

@@ -2,6 +2,7 @@
 // (RequestPath+Administrators.swift), because a plugin sees all requests and its configuration can hold secrets.
 
 import FoundationEssentials
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
@@ -72,7 +73,7 @@ final class PluginService {
         let set = PluginSetRecord(
             bindings: new.set.bindings,
             packages: new.set.packages.map(PluginPackageRecord.init(proto:)),
-            created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000),
+            created: timeSince1970().wholeSeconds,
             author: Self.author(request), message: new.set.message)
         request.propose(
             Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller),

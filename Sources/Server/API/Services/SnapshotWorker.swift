@@ -1,6 +1,7 @@
 // The thread that copies the backend for one client.
 
 import MoonraftBackup
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
@@ -28,7 +29,7 @@ final class SnapshotWorker: Sendable {
     private let directory: String
     private let format: BackendCopyFormat
     /// How long the client may take nothing. It would otherwise keep its copy and its place forever.
-    private let timeoutNanoseconds: UInt64
+    private let timeout: Duration
     private let report: LogEventHandler
     private let scrub: @Sendable () -> Void
     private let output: @Sendable (Output) -> Void
@@ -41,7 +42,7 @@ final class SnapshotWorker: Sendable {
         guard sharedCounters.beginCopy(limit: Self.maxCopies) else { return nil }
         self.sharedCounters = sharedCounters
         directory = node.snapshotDirectory
-        timeoutNanoseconds = node.options.backend.readerTimeoutNanoseconds
+        timeout = node.options.backend.readerTimeout
         report = node.report
         scrub = { node.scrubNow() }
         self.format = format
@@ -64,9 +65,9 @@ final class SnapshotWorker: Sendable {
 
     private func run(_ backend: Backend) -> RPCStatus {
         do {
-            let start = monotonicNanoseconds()
+            let start = Instant.now
             let copy = try BackendCopy(of: backend, in: directory, format: format)
-            sharedCounters.copied(nanoseconds: monotonicNanoseconds() &- start)
+            sharedCounters.copied(in: Instant.now - start)
             return try send(copy)
         } catch BackendCopyError.backend(let error) where error.isDamage {
             scrub()
@@ -113,8 +114,8 @@ final class SnapshotWorker: Sendable {
 
     /// Returns nil after the timeout.
     private func wait() -> Response? {
-        let deadline = monotonicNanoseconds() &+ timeoutNanoseconds
-        while monotonicNanoseconds() < deadline {
+        let deadline = Instant.now + timeout
+        while Instant.now < deadline {
             var batch: [Response] = []
             responses.take(into: &batch, deadline: deadline)
             // `stop` takes precedence.

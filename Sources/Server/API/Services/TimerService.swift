@@ -2,6 +2,7 @@
 // it in the entry that has its writes (StateMachine/Additions/TimerState.swift). So nothing here needs to survive a
 // change of leader.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -13,8 +14,7 @@ final class TimerService {
     /// How soon it notices a new leader or new plugins.
     private static let maxSleep = TimeAmount.seconds(1)
     /// The pause after a failed step doubles from the first to the longest.
-    private static let firstPause = TimeAmount.seconds(1)
-    private static let maxPause = TimeAmount.seconds(60)
+    private static let pauses = Backoff(first: .seconds(1), max: .seconds(60))
     private static let checks: [AdmissionCheck] = [
         .plugins, .identity, .script, .admitMutate, .admitValidate, .conflicts, .audit,
     ]
@@ -24,7 +24,7 @@ final class TimerService {
     private var context: LoopContext { path.context }
     /// The timers with a step in progress, by name.
     private var running: Set<String> = []
-    private var failures: [String: (pause: TimeAmount, until: NIODeadline)] = [:]
+    private var failures: [String: (pauses: Backoff, until: Instant)] = [:]
     /// The plugins under which these have failed.
     private var generation: UInt64 = 0
     private var sleep: Scheduled<Void>?
@@ -45,7 +45,7 @@ final class TimerService {
     private func check() {
         var delay = Self.maxSleep
         defer { if !context.isStopping { wake(in: delay) } }
-        guard context.status.leader.load(ordering: .relaxed) == context.node.memberID, !context.isStopping,
+        guard context.status.leader.load(ordering: .relaxed) == context.node.memberID.rawValue, !context.isStopping,
             context.status.serving == .yes
         else { return }
         gate.refreshIfReloaded()
@@ -53,11 +53,11 @@ final class TimerService {
             generation = gate.generation
             failures = [:]
         }
-        let now = Int64(clamping: wallClockNanoseconds() / 1_000_000)
+        let now = timeSince1970().wholeMilliseconds
         for plugin in gate.plugins.set.plugins {
             for (function, schedule) in plugin.timers {
                 let name = "\(plugin.id)/\(function)"
-                if running.contains(name) || failures[name].map({ $0.until > .now() }) == true { continue }
+                if running.contains(name) || failures[name].map({ $0.until > .now }) == true { continue }
                 switch schedule.action(after: context.status.timers.withLock { $0[name] }, now: now) {
                 case .wait(let time): delay = min(delay, .milliseconds(min(time - now, 1000)))
                 case .begin(let state): begin(TimerStep(timer: name, state: state), plugin)
@@ -116,8 +116,9 @@ final class TimerService {
         // Another member has run the step, or other plugins will.
         let isOvertaken = [.timerStepTaken, .pluginsChanged].contains(failure?.reason)
         if let failure, !isOvertaken {
-            let pause = failures[name].map { min($0.pause * 2, Self.maxPause) } ?? Self.firstPause
-            failures[name] = (pause, .now() + pause)
+            var pauses = failures[name]?.pauses ?? Self.pauses
+            let pause = pauses.next()
+            failures[name] = (pauses, .now + pause)
             plugin.logTimer(name, failure.message)
         } else {
             failures[name] = nil

@@ -236,10 +236,9 @@ final class WatchStream: CallHandler, WatcherStream {
 
     private func startProgressTimer() {
         guard progressTask == nil else { return }
-        let interval = context.options.progressNotifyNanoseconds
+        let interval = context.options.progressNotifyInterval
         // Add up to 10 %, so that streams opened together do not send at the same time.
-        let delay = TimeAmount.nanoseconds(
-            Int64(clamping: interval &+ UInt64.random(in: 0...interval / 10)))
+        let delay = TimeAmount(interval * Double.random(in: 1...1.1))
         let tick = LoopContinuation(on: context.loop) { [self] (_: Void) in progressTick() }
         progressTask = call.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: delay, delay: delay

@@ -45,7 +45,7 @@ enum EtcdBuckets {
     static func json(_ member: Member) -> [UInt8] {
         let out = TextBuffer()
         out.add("{\"id\":")
-        out.add(decimal: member.id)
+        out.add(decimal: member.id.rawValue)
         out.add(",\"peerURLs\":")
         add(member.peerURLs, to: out)
         if member.isLearner { out.add(",\"isLearner\":true") }
@@ -76,7 +76,7 @@ enum EtcdBuckets {
             ("learners_next", state.learnersNext),
         ]
         let fields = lists.filter { !$0.1.isEmpty }.map { name, ids in
-            "\"\(name)\":[\(ids.map(String.init).joined(separator: ","))],"
+            "\"\(name)\":[\(ids.map { String($0.rawValue) }.joined(separator: ","))],"
         }
         return Array("{\(fields.joined())\"auto_leave\":\(state.autoLeave)}".utf8)
     }

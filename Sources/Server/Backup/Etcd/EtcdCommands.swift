@@ -2,6 +2,7 @@
 // requesting user next to them.
 
 import FoundationEssentials
+import MoonraftBase
 import MoonraftFormats
 import MoonraftStateMachine
 import MoonraftText
@@ -83,7 +84,7 @@ enum EtcdCommands {
             let request = try? Etcdserverpb_AlarmRequest(serializedBytes: Command.body(of: command)),
             let type = AlarmType(request.alarm)
         else { return }
-        let alarm = Alarm(member: request.memberID, type: type)
+        let alarm = Alarm(member: MemberID(request.memberID), type: type)
         if request.action == .activate { active.insert(alarm) }
         if request.action == .deactivate { active.remove(alarm) }
     }

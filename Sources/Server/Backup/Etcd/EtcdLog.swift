@@ -10,6 +10,7 @@
 // An entry replaces those from its index on.
 
 import CMoonraftSupport
+import MoonraftBase
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftFormats
@@ -31,7 +32,7 @@ struct EtcdLog {
     private static let maxBytes = 512 << 20
     private static let sectorBytes = 512
 
-    private(set) var memberID: UInt64 = 0
+    private(set) var memberID: MemberID = 0
     private(set) var clusterID: UInt64 = 0
     private(set) var hardState = WALHardState()
     /// The term of the last entry that is in the database; 0 if the log no longer has it.
@@ -134,12 +135,12 @@ struct EtcdLog {
         switch record.kind {
         case .metadata:
             let metadata = try EtcdFile_Metadata(serializedBytes: record.data)
-            memberID = metadata.nodeID
+            memberID = MemberID(metadata.nodeID)
             clusterID = metadata.clusterID
         case .entry: try takeEntry(EtcdFile_Entry(serializedBytes: record.data), place)
         case .state:
             let state = try EtcdFile_HardState(serializedBytes: record.data)
-            hardState = WALHardState(term: state.term, vote: state.vote, commit: state.commit)
+            hardState = WALHardState(term: state.term, vote: MemberID(state.vote), commit: state.commit)
         case .snapshot:
             let snapshot = try EtcdFile_WALSnapshot(serializedBytes: record.data)
             let index = snapshot.index

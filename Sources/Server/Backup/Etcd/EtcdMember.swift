@@ -34,7 +34,7 @@ extension NewMember {
             later.removeFirst()
         }
         guard membership.members.contains(where: { $0.id == log.memberID }) else {
-            let id = String(log.memberID, radix: 16)
+            let id = log.memberID.description
             throw SnapshotError(
                 membership.removedIDs.contains(log.memberID)
                     ? "member \(id) has been removed from its cluster"

@@ -7,6 +7,7 @@
 // etcd checks a change when it applies it, so the log also has changes that had no effect. The checks here are those of
 // ValidateConfigurationChange in etcd's server/etcdserver/api/membership/cluster.go.
 
+import MoonraftBase
 import MoonraftStateMachine
 
 /// The members after one entry of etcd's log.
@@ -14,21 +15,21 @@ struct EtcdMembership {
     /// What the database says. It decides where the effect of a change depends on the version or the settings of etcd.
     struct Stored {
         var members: [Member] = []
-        var removedIDs: [UInt64] = []
+        var removedIDs: [MemberID] = []
         /// Of Raft's configuration, which etcd stores since 3.5.
-        var voters: [UInt64] = []
+        var voters: [MemberID] = []
     }
 
     private let stored: Stored
-    private var memberByID: [UInt64: Member] = [:]
-    private var removed: Set<UInt64>
+    private var memberByID: [MemberID: Member] = [:]
+    private var removed: Set<MemberID>
     /// Learners that etcd may list as voters: older versions lose the flag in an update (etcd issue 21694), and then
     /// reject the promotion. Raft still treats them as learners.
-    private var updatedLearners: Set<UInt64> = []
+    private var updatedLearners: Set<MemberID> = []
 
     /// Sorted by id. A member has client URLs only if it has run.
     var members: [Member] { memberByID.values.sorted { $0.id < $1.id } }
-    var removedIDs: [UInt64] { removed.sorted() }
+    var removedIDs: [MemberID] { removed.sorted() }
 
     /// The members after the last entry that is in the database.
     init(_ state: EtcdState, _ snapshot: EtcdRaftSnapshot, _ log: EtcdLog) throws {
@@ -109,7 +110,7 @@ struct EtcdMembership {
         return true
     }
 
-    private func isTaken(_ peerURLs: [String], for id: UInt64) -> Bool {
+    private func isTaken(_ peerURLs: [String], for id: MemberID) -> Bool {
         memberByID.values.contains { $0.id != id && $0.peerURLs.contains(where: peerURLs.contains) }
     }
 }

@@ -1,5 +1,6 @@
 // The entries of etcd's log that concern its members, and the JSON in which etcd describes a member.
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftStateMachine
 import MoonraftText
@@ -13,15 +14,15 @@ struct EtcdConfChange {
         case remove
     }
 
-    let id: UInt64
+    let id: MemberID
     let action: Action
 
     init(_ data: [UInt8]) throws {
         let change = try EtcdFile_ConfChange(serializedBytes: data)
         let context = try? JSONValue.parse(Array(change.context), .lenient)
         let id = change.nodeID
-        self.id = id
-        switch (change.kind, context.map { Member(id, etcd: $0) }) {
+        self.id = MemberID(id)
+        switch (change.kind, context.map { Member(MemberID(id), etcd: $0) }) {
         case (.addNode, _) where context?["isPromote"]?.boolean == true: action = .promote
         case (.addNode, var member?), (.addLearnerNode, var member?):
             member.isLearner = change.kind == .addLearnerNode
@@ -30,7 +31,7 @@ struct EtcdConfChange {
         case (.removeNode, _): action = .remove
         case (.updateNode, let member?): action = .update(peerURLs: member.peerURLs)
         default:
-            throw SnapshotError("the log of etcd has a change of member \(String(id, radix: 16)) that is malformed")
+            throw SnapshotError("the log of etcd has a change of member \(id) that is malformed")
         }
     }
 }
@@ -38,7 +39,7 @@ struct EtcdConfChange {
 extension Member {
     /// Reads etcd's `membership.Member`, or a part of it. The id in the JSON is not used, because it is too long for a
     /// double.
-    init(_ id: UInt64, etcd json: JSONValue) {
+    init(_ id: MemberID, etcd json: JSONValue) {
         self.init(
             id: id, name: json["name"]?.string ?? "", peerURLs: json["peerURLs"]?.items?.compactMap(\.string) ?? [],
             clientURLs: json["clientURLs"]?.items?.compactMap(\.string) ?? [],
@@ -54,7 +55,7 @@ extension Member {
         let published = request.memberAttributes
         guard published.memberID != 0 else { return nil }
         return Member(
-            id: published.memberID, name: published.attributes.name, peerURLs: [],
+            id: MemberID(published.memberID), name: published.attributes.name, peerURLs: [],
             clientURLs: published.attributes.clientUrls)
     }
 
@@ -63,7 +64,7 @@ extension Member {
         else { return nil }
         let path = String(decoding: request.path, as: UTF8.self).split(separator: "/")
         guard path.count == 4, path[0] == "0", path[1] == "members", path[3] == "attributes",
-            let id = UInt64(path[2], radix: 16), id != 0,
+            let id = MemberID(hexadecimal: path[2]), id != 0,
             let json = try? JSONValue.parse(Array(request.value), .lenient)
         else { return nil }
         return Member(id, etcd: json)

@@ -5,6 +5,7 @@
 
 import CMoonraftSupport
 import FoundationEssentials
+import MoonraftBase
 import MoonraftDisk
 import MoonraftFormats
 import MoonraftStateMachine
@@ -14,11 +15,11 @@ import MoonraftText
 struct EtcdRaftSnapshot {
     var index: UInt64 = 0
     /// Raft's configuration.
-    var voters: [UInt64] = []
-    var learners: [UInt64] = []
+    var voters: [MemberID] = []
+    var learners: [MemberID] = []
     /// As the store describes them.
     var members: [Member] = []
-    var removedIDs: [UInt64] = []
+    var removedIDs: [MemberID] = []
 
     /// Like etcd, it skips damaged files, and files that a crash has left before their database arrived.
     ///
@@ -39,20 +40,20 @@ struct EtcdRaftSnapshot {
         }
         let body = try EtcdFile_Snapshot(serializedBytes: file.data)
         var snapshot = EtcdRaftSnapshot(
-            index: body.metadata.index, voters: body.metadata.confState.voters,
-            learners: body.metadata.confState.learners)
+            index: body.metadata.index, voters: body.metadata.confState.voters.map { MemberID($0) },
+            learners: body.metadata.confState.learners.map { MemberID($0) })
         let cluster = try JSONValue.parse(Array(body.store), .lenient)["Root"]?["Children"]?["0"]?["Children"]
         snapshot.members = try children(of: cluster?["members"]).map { try member($0.id, $0.node) }
         snapshot.removedIDs = children(of: cluster?["removed_members"]).map(\.id)
         return snapshot.members.isEmpty ? nil : snapshot
     }
 
-    private static func children(of directory: JSONValue?) -> [(id: UInt64, node: JSONValue)] {
+    private static func children(of directory: JSONValue?) -> [(id: MemberID, node: JSONValue)] {
         guard case .object(let pairs)? = directory?["Children"] else { return [] }
-        return pairs.compactMap { pair in UInt64(pair.key, radix: 16).map { ($0, pair.value) } }
+        return pairs.compactMap { pair in MemberID(hexadecimal: pair.key).map { ($0, pair.value) } }
     }
 
-    private static func member(_ id: UInt64, _ node: JSONValue) throws -> Member {
+    private static func member(_ id: MemberID, _ node: JSONValue) throws -> Member {
         func part(_ name: String) throws -> Member {
             let text = node["Children"]?[name]?["Value"]?.string ?? "{}"
             return Member(id, etcd: try JSONValue.parse(Array(text.utf8), .lenient))

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftStateMachine
@@ -36,9 +37,9 @@ struct EtcdState {
     }
 
     /// The voters in raftpb.ConfState as JSON. A JSON reader would round the ids.
-    private static func voters(in confState: String) -> [UInt64] {
+    private static func voters(in confState: String) -> [MemberID] {
         let list = confState.split(separator: "]").first { $0.hasPrefix(#"{"voters":["#) } ?? ""
-        return list.split { !$0.isNumber }.compactMap { UInt64($0) }
+        return list.split { !$0.isNumber }.compactMap { UInt64($0).map { MemberID($0) } }
     }
 
     /// - Returns: false for a malformed pair.
@@ -50,12 +51,12 @@ struct EtcdState {
         case (.auth, StateKey.authRevision): storedAuthRevision = value.reduce(0) { $0 &<< 8 | UInt64($1) }
         case (.cluster, StateKey.clusterVersion): clusterVersion = String(decoding: value.prefix(16), as: UTF8.self)
         case (.members, _):
-            guard let id = UInt64(name, radix: 16), id != 0, let json = try? JSONValue.parse([UInt8](value)) else {
+            guard let id = MemberID(hexadecimal: name), id != 0, let json = try? JSONValue.parse([UInt8](value)) else {
                 return false
             }
             stored.members.append(Member(id, etcd: json))
         case (.membersRemoved, _):
-            guard let id = UInt64(name, radix: 16), id != 0 else { return false }
+            guard let id = MemberID(hexadecimal: name), id != 0 else { return false }
             stored.removedIDs.append(id)
         case (.meta, StateKey.confState): stored.voters = Self.voters(in: String(decoding: value, as: UTF8.self))
         case (.meta, _): return meta.read(key, value)

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// The name of a backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER.db`, with ids in hexadecimal.
 package struct BackupName: Hashable, Sendable {
     package var cluster: UInt64
@@ -35,8 +37,8 @@ package struct BackupName: Hashable, Sendable {
 
     package var text: String {
         """
-        moonraft-\(String(cluster, radix: 16))-\(CompactTime.text(time))-r\(revision)-\(String(history, radix: 16))-\
-        \(String(writer, radix: 16)).db
+        moonraft-\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
+        \(writer).db
         """
     }
 }

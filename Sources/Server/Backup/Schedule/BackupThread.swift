@@ -1,6 +1,7 @@
 // Makes backups on a schedule (`backup.folder`).
 
 import Glibc
+import MoonraftBase
 import MoonraftCryptography
 import MoonraftDisk
 import MoonraftNode
@@ -16,7 +17,7 @@ package struct BackupStatistics: Sendable {
     package var lastTime: Int64 = 0
     /// The size of the last backup that this process made.
     package var lastBytes: UInt64 = 0
-    package var lastNanoseconds: UInt64 = 0
+    package var lastDuration: Duration = .zero
     package var successes: UInt64 = 0
     package var failures: UInt64 = 0
 }
@@ -55,8 +56,8 @@ package final class BackupThread: Sendable {
     private static let checkSeconds: Int64 = 10
     /// Longest pause after a failure, in seconds.
     private static let retrySeconds: Int64 = 300
-    /// Longest time for this member to catch up with the cluster, in seconds.
-    private static let responseTimeoutSeconds: UInt64 = 60
+    /// Longest time for this member to catch up with the cluster.
+    private static let responseTimeout = Duration.seconds(60)
     /// How much of a backup may wait for the disk. The final sync has no progress to report, so it must be short.
     private static let maxUnwrittenBytes: UInt64 = 8 << 20
 
@@ -81,7 +82,7 @@ package final class BackupThread: Sendable {
         self.node = node
         self.shared = shared
         self.view = view
-        workers = DirectoryWorkers(timeoutNanoseconds: node.options.backend.readerTimeoutNanoseconds)
+        workers = DirectoryWorkers(timeout: node.options.backend.readerTimeout)
     }
 
     package var statistics: BackupStatistics { state.withLock { $0 } }
@@ -101,13 +102,13 @@ package final class BackupThread: Sendable {
     /// Returns false when the thread must end.
     private func wait(seconds: Int64) -> Bool {
         var batch: [Item] = []
-        let end = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
+        let end = Instant.now + .seconds(seconds)
         repeat {
             // A response that comes too late must not end the pause.
             items.take(into: &batch, deadline: end)
             if batch.contains(where: { if case .stop = $0 { true } else { false } }) { return false }
             batch.removeAll()
-        } while monotonicNanoseconds() < end
+        } while Instant.now < end
         return true
     }
 
@@ -177,8 +178,8 @@ package final class BackupThread: Sendable {
         guard request({ [items] in items.post(.response(to: number, $0)) }) else {
             throw BackupError(description: "this member is too busy")
         }
-        let deadline = monotonicNanoseconds() &+ Self.responseTimeoutSeconds &* 1_000_000_000
-        while monotonicNanoseconds() < deadline {
+        let deadline = Instant.now + Self.responseTimeout
+        while Instant.now < deadline {
             var batch: [Item] = []
             items.take(into: &batch, deadline: deadline)
             var found: Response?
@@ -197,7 +198,7 @@ package final class BackupThread: Sendable {
             case nil: continue
             }
         }
-        throw Self.behind("no response within \(Self.responseTimeoutSeconds) s")
+        throw Self.behind("no response within \(Self.responseTimeout.wholeSeconds) s")
     }
 
     private static func behind(_ reason: String) -> BackupError {
@@ -208,18 +209,18 @@ package final class BackupThread: Sendable {
     // MARK: One backup
 
     private func make(_ plan: BackupPlan, at time: Int64, _ memory: inout Memory) throws {
-        let begun = monotonicNanoseconds()
+        let begun = Instant.now
         let (backend, revision) = try levelBackend()
         // A member that was offline learns only now of an alarm that was raised meanwhile.
         if node.status.hasCorruptAlarm { return }
         let planned = plan.name(cluster: node.clusterID, at: time, revision: revision)
         let (name, report) = try workers.run { [self] in try save(backend, as: planned, $0) }
         let path = "\(options.directory)/\(name.text)"
-        let took = monotonicNanoseconds() &- begun
+        let took = Instant.now - begun
         state.withLock {
             $0.lastTime = time
             $0.lastBytes = report.totalBytes
-            $0.lastNanoseconds = took
+            $0.lastDuration = took
             $0.successes += 1
         }
         // Older backups may be deleted only now that a verified file is in place.

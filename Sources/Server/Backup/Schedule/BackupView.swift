@@ -1,14 +1,15 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 
 /// What a member knows about its cluster when it decides whether it must make a backup.
 package struct BackupView: Sendable {
-    package var member: NodeID
+    package var member: MemberID
     /// 0 when none is known.
-    package var leader: NodeID
-    package var voters: [NodeID]
+    package var leader: MemberID
+    package var voters: [MemberID]
     /// The members to which this one has a connection.
-    package var reachable: Set<NodeID>
+    package var reachable: Set<MemberID>
     /// The number of this member's data directory.
     package var writer: UInt32
     /// The numbers of the data directories of all members that this one has had a handshake with, and its own.
@@ -17,7 +18,7 @@ package struct BackupView: Sendable {
     package var reported: [BackupAnnouncement]
 
     package init(
-        member: NodeID, leader: NodeID, voters: [NodeID], reachable: Set<NodeID>, peerInfo: PeerInfo,
+        member: MemberID, leader: MemberID, voters: [MemberID], reachable: Set<MemberID>, peerInfo: PeerInfo,
         reported: [BackupAnnouncement] = []
     ) {
         self.member = member

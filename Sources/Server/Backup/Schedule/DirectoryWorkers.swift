@@ -1,6 +1,7 @@
 // A backup directory is often on another machine, so any system call on it may hang, and nothing can interrupt that.
 // The backup thread therefore leaves these calls to other threads, and abandons one that makes no progress.
 
+import MoonraftBase
 import MoonraftNode
 import Synchronization
 
@@ -13,10 +14,10 @@ final class DirectoryWorkers: Sendable {
 
     /// One piece of work, as its thread sees it.
     final class Job: Sendable {
-        fileprivate let progressAt = Atomic(monotonicNanoseconds())
+        fileprivate let progressAt = Atomic(Instant.now)
         fileprivate let isAbandoned = Atomic(false)
 
-        func noteProgress() { progressAt.store(monotonicNanoseconds(), ordering: .relaxed) }
+        func noteProgress() { progressAt.store(Instant.now, ordering: .relaxed) }
 
         /// Reports progress. Throws if the job has been abandoned, because a later one may have taken its place.
         func proceed() throws(Timeout) {
@@ -28,10 +29,10 @@ final class DirectoryWorkers: Sendable {
     /// The maximum number of threads. While that many hang, further work fails at once.
     static let maxThreads = 8
 
-    private let timeoutNanoseconds: UInt64
+    private let timeout: Duration
     private let threads = Atomic(0)
 
-    init(timeoutNanoseconds: UInt64) { self.timeoutNanoseconds = timeoutNanoseconds }
+    init(timeout: Duration) { self.timeout = timeout }
 
     /// Runs `work` on a new thread and waits while it makes progress. One caller at a time.
     func run<Value: Sendable>(_ work: @escaping @Sendable (Job) throws -> Value) throws -> Value {
@@ -49,14 +50,14 @@ final class DirectoryWorkers: Sendable {
         var taken: [Result<Value, any Error>] = []
         while true {
             let progressAt = job.progressAt.load(ordering: .relaxed)
-            let deadline = progressAt &+ timeoutNanoseconds
+            let deadline = progressAt + timeout
             results.take(into: &taken, deadline: deadline)
             if let result = taken.first { return try result.get() }
-            if monotonicNanoseconds() >= deadline, job.progressAt.load(ordering: .relaxed) == progressAt { break }
+            if Instant.now >= deadline, job.progressAt.load(ordering: .relaxed) == progressAt { break }
         }
         job.isAbandoned.store(true, ordering: .relaxed)
         throw Timeout(
-            description: "the directory has not responded for \(timeoutNanoseconds / 1_000_000_000) s "
+            description: "the directory has not responded for \(timeout.wholeSeconds) s "
                 + "(storage.reader-timeout)")
     }
 }

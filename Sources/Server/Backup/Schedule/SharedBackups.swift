@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import Synchronization
 
@@ -20,7 +21,7 @@ package struct BackupAnnouncement: Hashable, Sendable {
         self.init(time: time, history: history)
     }
 
-    var line: String { "\(time) \(String(history, radix: 16))" }
+    var line: String { "\(time) \(history.hexadecimal)" }
 }
 
 /// The reports that members exchange about their newest backups.
@@ -33,7 +34,7 @@ package final class SharedBackups: Sendable {
         var news: BackupAnnouncement
     }
 
-    private let reports = Mutex([NodeID: Report]())
+    private let reports = Mutex([MemberID: Report]())
     private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
     private let reported = Mutex<BackupAnnouncement?>(nil)
 
@@ -43,7 +44,7 @@ package final class SharedBackups: Sendable {
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
     /// Records the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
-    package func received(_ lines: [String], from member: NodeID, at now: Int64) {
+    package func received(_ lines: [String], from member: MemberID, at now: Int64) {
         reports.withLock { reports in
             guard let line = lines.first, var news = BackupAnnouncement(line) else { return reports[member] = nil }
             if reports[member]?.line == line { return }
@@ -53,7 +54,7 @@ package final class SharedBackups: Sendable {
     }
 
     /// Forgets the members that are not in the list.
-    package func keep(_ members: [NodeID]) {
+    package func keep(_ members: [MemberID]) {
         reports.withLock { reports in reports = reports.filter { members.contains($0.key) } }
     }
 

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftDisk
 import MoonraftRaftCore
 import MoonraftReplica
@@ -7,11 +8,11 @@ import MoonraftStorage
 /// Everything in a restored or imported data directory that does not come from the database file.
 struct NewMember {
     let clusterID: UInt64
-    let memberID: UInt64
+    let memberID: MemberID
     /// `confState` follows from `members`.
     let meta: StoredMeta
     let members: [Member]
-    var removedIDs: [UInt64] = []
+    var removedIDs: [MemberID] = []
     var alarms: [Alarm] = []
     /// The log after the applied entry. An empty command changes nothing.
     var entries: [(term: UInt64, command: [UInt8])] = []

@@ -12,6 +12,7 @@
 
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import MoonraftBolt
 import MoonraftDisk
 import MoonraftNode
@@ -62,7 +63,7 @@ package struct SnapshotRestore {
     /// The result of a restore.
     package struct Outcome: Equatable, Sendable {
         package let clusterID: UInt64
-        package let memberID: UInt64
+        package let memberID: MemberID
         package let revision: Int64
         package let totalKeys: Int
         /// Whether the revision was raised, and everything below it is compacted.
@@ -169,7 +170,9 @@ package struct SnapshotRestore {
         case .amount(0): return meta
         case .amount(let amount):
             meta.currentRevision = old.currentRevision.addingReportingOverflow(Int64(clamping: amount)).partialValue
-        case .clock: meta.raiseRevisionByClock(memberCount: members.count, time: wallClockNanoseconds() / 1_000)
+        case .clock:
+            meta.raiseRevisionByClock(
+                memberCount: members.count, time: UInt64(clamping: timeSince1970().wholeMicroseconds))
         }
         guard meta.currentRevision > old.currentRevision, meta.currentRevision < RestoredRevision.limit else {
             throw SnapshotError(

@@ -1,5 +1,6 @@
 // Events that the core publishes to the rest of the node. An event is published after the change has happened.
 
+import MoonraftBase
 import MoonraftMVCC
 
 /// An event on the bus.
@@ -15,16 +16,16 @@ package enum NodeEvent: Sendable {
     case compaction(revision: Int64)
     case alarm(AlarmEvent)
     /// The new leader; 0 when there is none.
-    case leader(memberID: UInt64, term: UInt64)
+    case leader(memberID: MemberID, term: UInt64)
     case membership(MembershipEvent)
     /// Users or roles have changed, or authentication was enabled or disabled. `Node.auth` is at least as new. Never
     /// dropped: when the queue is full, the last one represents all.
     case auth(revision: UInt64)
     case plugin(PluginEvent)
     /// A sync or commit took longer than the configured limit.
-    case slowDisk(operation: DiskOperation, microseconds: UInt64)
+    case slowDisk(operation: DiskOperation, took: Duration)
     /// Applying a batch of entries took longer than the configured limit.
-    case slowApply(entries: Int, microseconds: UInt64)
+    case slowApply(entries: Int, took: Duration)
 
     /// Memory that this event uses while it is queued, in bytes. The queue's limit counts it.
     var retainedBytes: Int {
@@ -62,7 +63,7 @@ package struct LeaseEvent: Sendable, Equatable {
 /// An alarm was raised or cleared. `type` is `AlarmType` on the wire (1 NOSPACE, 2 CORRUPT).
 package struct AlarmEvent: Sendable, Equatable {
     package var raised: Bool
-    package var memberID: UInt64
+    package var memberID: MemberID
     package var type: Int32
 }
 
@@ -70,7 +71,7 @@ package struct AlarmEvent: Sendable, Equatable {
 package struct MembershipEvent: Sendable, Equatable {
     package enum Kind: String, Sendable { case added, removed, updated, promoted }
     package var kind: Kind
-    package var memberID: UInt64
+    package var memberID: MemberID
 }
 
 /// A plugin was loaded, replaced, or failed its checks.

@@ -2,6 +2,7 @@
 // disk) never blocks the replica or a client's event loop.
 
 import Glibc
+import MoonraftBase
 import MoonraftReplica
 import Synchronization
 
@@ -34,7 +35,7 @@ package final class EventLogger: Sendable {
     /// Reports an event. Any thread; never blocks.
     package func report(_ event: NodeLogEvent) {
         if event.isPartOfStart, member.load(ordering: .relaxed) == 0 { return }
-        let now = monotonicNanoseconds()
+        let now = Instant.now
         var decision = budget.withLock { $0.decide(event, now: now) }
         if case .report = decision, !queue.offer(.event(event)) {
             decision = budget.withLock { $0.decide(event, now: now, hasRoom: false) }
@@ -44,7 +45,7 @@ package final class EventLogger: Sendable {
 
     /// Call this just before the log line that sums up the start. Events that every start produces are reported only
     /// afterwards.
-    package func started(as member: UInt64) { self.member.store(member, ordering: .relaxed) }
+    package func started(as member: MemberID) { self.member.store(member.rawValue, ordering: .relaxed) }
 
     /// Writes the queued events and the summaries of omitted ones, then ends the thread.
     ///
@@ -59,7 +60,7 @@ package final class EventLogger: Sendable {
         var isStopping = false
         while !isStopping {
             let next = budget.withLock { $0.nextEnd }
-            queue.take(into: &items, deadline: next ?? .max)
+            queue.take(into: &items, deadline: next ?? .distantFuture)
             for item in items {
                 switch item {
                 case .event(let event): write(LogEventLine(event), member.load(ordering: .relaxed))
@@ -68,7 +69,7 @@ package final class EventLogger: Sendable {
                 }
             }
             items.removeAll(keepingCapacity: true)
-            let now = monotonicNanoseconds()
+            let now = Instant.now
             for summary in budget.withLock({ $0.endPeriods(now: now, all: isStopping) }) {
                 write(
                     LogEventLine(summary.event).speaking(forOthers: summary.others, age: summary.age),

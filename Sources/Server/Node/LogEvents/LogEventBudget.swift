@@ -1,5 +1,6 @@
 // Limits how many log lines one kind of problem may fill. Pure: it takes times and returns decisions.
 
+import MoonraftBase
 import MoonraftReplica
 
 /// Allows a burst of events on one topic. After that it allows one line a minute: the newest event, with the number of
@@ -7,8 +8,7 @@ import MoonraftReplica
 struct LogEventBudget {
     /// Lines on one topic in a period.
     static let linesPerPeriod = 10
-    /// Length of a period in nanoseconds.
-    static let period: UInt64 = 60_000_000_000
+    static let period = Duration.seconds(60)
     /// The maximum number of topics counted separately. Further ones share one count for their kind.
     static let maxTopics = 1_000
 
@@ -17,17 +17,17 @@ struct LogEventBudget {
         var event: NodeLogEvent
         /// How many other events were omitted.
         var others: Int
-        var age: UInt64
+        var age: Duration
     }
 
     private struct Usage {
-        var periodEnd: UInt64
+        var periodEnd: Instant
         var allowed = linesPerPeriod
         var leftOut = 0
-        var newest: (event: NodeLogEvent, at: UInt64)?
+        var newest: (event: NodeLogEvent, at: Instant)?
 
         /// Whether the period has ended and no event was omitted in it.
-        func isOver(at now: UInt64) -> Bool { newest == nil && periodEnd <= now }
+        func isOver(at now: Instant) -> Bool { newest == nil && periodEnd <= now }
     }
 
     private var topics: [NodeLogEvent.Topic: Usage] = [:]
@@ -42,14 +42,14 @@ struct LogEventBudget {
     /// Decides whether to write an event. An omitted event is kept as the newest of its topic.
     ///
     /// - Parameter hasRoom: false omits the event in any case.
-    mutating func decide(_ event: NodeLogEvent, now: UInt64, hasRoom: Bool = true) -> Decision {
+    mutating func decide(_ event: NodeLogEvent, now: Instant, hasRoom: Bool = true) -> Decision {
         var topic = event.topic
         if topics.count >= Self.maxTopics, topics[topic] == nil {
             topics = topics.filter { !$0.value.isOver(at: now) }
             if topics.count >= Self.maxTopics { topic.subject = 0 }
         }
-        var usage = topics[topic] ?? Usage(periodEnd: now &+ Self.period)
-        if usage.isOver(at: now) { usage = Usage(periodEnd: now &+ Self.period) }
+        var usage = topics[topic] ?? Usage(periodEnd: now + Self.period)
+        if usage.isOver(at: now) { usage = Usage(periodEnd: now + Self.period) }
         defer { topics[topic] = usage }
         if hasRoom, usage.allowed > 0 {
             usage.allowed -= 1
@@ -62,13 +62,13 @@ struct LogEventBudget {
     }
 
     /// When `endPeriods` must be called next; nil when no event was omitted.
-    var nextEnd: UInt64? { topics.values.compactMap { $0.newest == nil ? nil : $0.periodEnd }.min() }
+    var nextEnd: Instant? { topics.values.compactMap { $0.newest == nil ? nil : $0.periodEnd }.min() }
 
     /// Ends the periods that are over and returns their summaries. If a period had omitted events, the next one omits
     /// all of its events.
     ///
     /// - Parameter all: also ends periods that are not over; used when the process ends.
-    mutating func endPeriods(now: UInt64, all: Bool = false) -> [Summary] {
+    mutating func endPeriods(now: Instant, all: Bool = false) -> [Summary] {
         var summaries: [Summary] = []
         for (topic, usage) in topics where all || usage.periodEnd <= now {
             guard let newest = usage.newest else {
@@ -76,8 +76,8 @@ struct LogEventBudget {
                 continue
             }
             summaries.append(
-                Summary(event: newest.event, others: usage.leftOut - 1, age: now &- newest.at))
-            topics[topic] = Usage(periodEnd: now &+ Self.period, allowed: 0)
+                Summary(event: newest.event, others: usage.leftOut - 1, age: now - newest.at))
+            topics[topic] = Usage(periodEnd: now + Self.period, allowed: 0)
         }
         return summaries.sorted { $0.age > $1.age }
     }

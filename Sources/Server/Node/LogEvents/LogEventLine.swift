@@ -4,6 +4,7 @@
 // Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`
 // says what to do about it.
 
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStateMachine
 
@@ -33,7 +34,7 @@ package struct LogEventLine: Sendable {
             add("leader", leader)
             add("term", count: term)
             if let previous { add("previous-leader", previous) }
-            if withoutLeader > 0 { add("without-leader", time: withoutLeader) }
+            if withoutLeader > .zero { add("without-leader", time: withoutLeader) }
         case .leaderLost(let leader, let term, let loss):
             let (level, reason) = Self.text(loss)
             self.init(level, "leader lost")
@@ -122,7 +123,7 @@ package struct LogEventLine: Sendable {
         case .longReadEnded(let overrun):
             self.init(.warning, "long read ended")
             add("reader", overrun.purpose)
-            add("took", time: overrun.nanoseconds)
+            add("took", time: overrun.duration)
             add("growth", size: Int64(clamping: overrun.grownBytes))
             switch overrun.limit {
             case .growth: add("reason", "the database cannot reuse pages during the read, and has grown too much")
@@ -283,7 +284,7 @@ package struct LogEventLine: Sendable {
             self.init(.error, "cannot vote until the log is repaired")
             add(
                 "waiting-for",
-                members.map { $0.name.isEmpty ? String($0.id, radix: 16) : $0.name }.joined(separator: ","))
+                members.map { $0.name.isEmpty ? $0.id.description : $0.name }.joined(separator: ","))
             add("reason", "these members may have the only copy of an acknowledged write")
             add("advice", "start them, or see \"A damaged log\" in docs/operating/disaster-recovery.md")
         case .logRepaired(let took):
@@ -300,8 +301,8 @@ package struct LogEventLine: Sendable {
         }
     }
 
-    /// The summary line for `count` omitted events. `age` is how long ago this one happened, in nanoseconds.
-    func speaking(forOthers count: Int, age: UInt64) -> LogEventLine {
+    /// The summary line for `count` omitted events. `age` is how long ago this one happened.
+    func speaking(forOthers count: Int, age: Duration) -> LogEventLine {
         var line = self
         line.add("left-out", count: count)
         line.add("age", time: age)
@@ -316,12 +317,12 @@ package struct LogEventLine: Sendable {
         fields.append((name, .number(Int64(clamping: count))))
     }
 
-    private mutating func add(_ name: String, time nanoseconds: UInt64) { add(name, Self.time(nanoseconds)) }
+    private mutating func add(_ name: String, time: Duration) { add(name, Self.time(time)) }
 
     private mutating func add(_ name: String, size: Int64) { add(name, Self.size(size)) }
 
     private mutating func add(_ role: String, _ member: MemberName) {
-        add("\(role)-id", String(member.id, radix: 16))
+        add("\(role)-id", member.id.description)
         if !member.name.isEmpty { add("\(role)-name", member.name) }
     }
 
@@ -377,7 +378,7 @@ package struct LogEventLine: Sendable {
 
     private static func text(_ loss: LeaderLoss) -> (NoteLevel, String) {
         func name(_ member: MemberName) -> String {
-            member.name.isEmpty ? String(member.id, radix: 16) : member.name
+            member.name.isEmpty ? member.id.description : member.name
         }
         switch loss {
         case .silent(let silence?): return (.warning, "no heartbeat for \(time(silence))")
@@ -429,7 +430,8 @@ package struct LogEventLine: Sendable {
     }
 
     /// A duration with about three significant digits: "1.31s", "12.5ms", "850µs".
-    static func time(_ nanoseconds: UInt64) -> String {
+    static func time(_ duration: Duration) -> String {
+        let nanoseconds = UInt64(clamping: duration.wholeNanoseconds)
         let units: [(size: UInt64, name: String)] = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs")]
         guard let unit = units.first(where: { nanoseconds >= $0.size }) else { return "\(nanoseconds)ns" }
         let whole = nanoseconds / unit.size

@@ -21,7 +21,7 @@ package struct HTTPRequest {
     }
 
     /// The timeout of a call, in gRPC's format. Nil if it is missing or malformed.
-    package var timeoutNanoseconds: UInt64? {
+    package var timeout: TimeAmount? {
         header("grpc-timeout").flatMap { text in
             Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }
         }

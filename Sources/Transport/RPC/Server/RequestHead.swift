@@ -1,3 +1,5 @@
+import NIOCore
+
 /// What the server needs from a request's header block: whether to reject the request, and how to read its messages.
 struct RequestHead {
     /// The response to a rejected request. The HTTP status is 200 if the gRPC status is enough.
@@ -24,7 +26,7 @@ struct RequestHead {
     private var isGRPC = false
     private var rejected: Rejected?
     private var rules = FieldRules()
-    private(set) var timeoutNanoseconds: UInt64?
+    private(set) var timeout: TimeAmount?
     /// `grpc-encoding: gzip`: messages with the compressed flag are gzip members.
     private(set) var isGzip = false
     /// Size of the header list (RFC 9113, section 6.5.2).
@@ -69,8 +71,8 @@ struct RequestHead {
                 reject(415, .invalidArgument, "invalid gRPC request content-type \"\(text)\"")
             }
         case 12 where name.equals("grpc-timeout"):
-            timeoutNanoseconds = Self.parseTimeout(value)
-            if timeoutNanoseconds == nil {
+            timeout = Self.parseTimeout(value)
+            if timeout == nil {
                 let text = Self.excerpt(value)
                 reject(400, .internal, "malformed grpc-timeout: \"\(text)\"")
             }
@@ -142,7 +144,7 @@ struct RequestHead {
     }
 
     /// At most eight digits and a unit: H, M, S, m, u or n.
-    static func parseTimeout(_ text: UnsafeRawBufferPointer) -> UInt64? {
+    static func parseTimeout(_ text: UnsafeRawBufferPointer) -> TimeAmount? {
         guard text.count >= 2, text.count <= 9 else { return nil }
         var number: UInt64 = 0
         for index in 0..<text.count - 1 {
@@ -161,7 +163,7 @@ struct RequestHead {
         default: return nil
         }
         let product = number.multipliedReportingOverflow(by: unit)
-        return product.overflow ? maxTimeout : min(product.partialValue, maxTimeout)
+        return .nanoseconds(Int64(product.overflow ? maxTimeout : min(product.partialValue, maxTimeout)))
     }
 
     /// A century. A longer timeout would overflow the clock, and makes no difference.

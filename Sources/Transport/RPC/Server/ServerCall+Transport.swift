@@ -9,7 +9,7 @@ extension ServerCall: FlushedConnection {
     ///   - share: the share of the client's connection, to which the call is charged.
     package static func begin(
         _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, transport: any CallTransport,
-        metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress,
+        metadata: [(name: [UInt8], value: [UInt8])], timeout: TimeAmount?, peer: PeerAddress,
         share: ClientShare? = nil
     ) -> ServerCall? {
         guard let entry = routes.find(method) else { return nil }
@@ -23,7 +23,7 @@ extension ServerCall: FlushedConnection {
         call.formerPeer = peer
         call.arrivedAt = loop.now
         let hasRoom = share.map(call.join) ?? true
-        call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
+        call.begin(entry, timeout: timeout, isGzip: false)
         if !hasRoom { call.finish(.unauthenticatedLimit) }
         return call
     }

@@ -106,14 +106,14 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     // MARK: Lifecycle
 
     /// The whole header block has arrived and names a known method.
-    func begin(_ entry: RouteTable.Entry, timeoutNanoseconds: UInt64?, isGzip: Bool) {
+    func begin(_ entry: RouteTable.Entry, timeout: TimeAmount?, isGzip: Bool) {
         self.entry = entry
         method = entry.method
         self.isGzip = isGzip
         state.begin(isUnary: entry.unary != nil)
         loop.statistics.started[entry.method.rawValue] &+= 1
-        if let nanoseconds = timeoutNanoseconds {
-            let deadline = loop.now + .nanoseconds(Int64(clamping: nanoseconds))
+        if let timeout {
+            let deadline = loop.now + timeout
             self.deadline = deadline
             if deadline <= loop.now {
                 finish(.deadlineExceeded)

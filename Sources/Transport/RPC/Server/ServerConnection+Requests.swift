@@ -84,7 +84,7 @@ extension ServerConnection {
             if rejection.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
             return reject(call, rejection.status, httpStatus: rejection.httpStatus)
         }
-        if let route { call.begin(route, timeoutNanoseconds: head.timeoutNanoseconds, isGzip: head.isGzip) }
+        if let route { call.begin(route, timeout: head.timeout, isGzip: head.isGzip) }
     }
 
     /// Counts the metadata of a call until its stream closes. With HPACK, a few bytes on the wire can expand to many.

@@ -1,0 +1,30 @@
+// The clocks of a running member. The core cannot import this module, so it cannot read them.
+
+import Glibc
+import MoonraftBase
+import Synchronization
+
+extension Instant {
+    package static var now: Instant {
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        return Instant(nanoseconds: UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec))
+    }
+}
+
+/// The wall clock. It can jump, so it only labels events, and never measures a wait.
+package func timeSince1970() -> Duration {
+    var time = timespec()
+    clock_gettime(CLOCK_REALTIME, &time)
+    return Duration(time)
+}
+
+extension Instant: AtomicRepresentable {
+    package static func encodeAtomicRepresentation(_ instant: consuming Instant) -> UInt64.AtomicRepresentation {
+        UInt64.encodeAtomicRepresentation(instant.nanoseconds)
+    }
+
+    package static func decodeAtomicRepresentation(_ storage: consuming UInt64.AtomicRepresentation) -> Instant {
+        Instant(nanoseconds: UInt64.decodeAtomicRepresentation(storage))
+    }
+}
