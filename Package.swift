@@ -205,8 +205,8 @@ let package = Package(
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
                 "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
                 "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque,
-                logging, nio, nioLocks, nioPosix, protobuf,
+                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
@@ -215,7 +215,8 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
                 "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
+                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
@@ -223,17 +224,18 @@ let package = Package(
         .target(
             name: "MoonraftNode",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftStorage",
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftSettings",
             dependencies: [
-                "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftRPC", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftText", yams,
+                "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftMVCC", "MoonraftPeering",
+                "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTOML",
+                "MoonraftText", nio, yams,
             ],
             path: "Sources/Server/Settings"),
 
@@ -340,9 +342,9 @@ let package = Package(
         .testTarget(
             name: "MoonraftNodeTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftText",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
             ],
             path: "Tests/NodeTests"),
         .testTarget(

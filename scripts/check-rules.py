@@ -27,7 +27,7 @@ HAND_WRITTEN_PROTOBUF = {
 }
 FIELD_NUMBERS = re.compile(r"ProtoReader\(|readFields\(|NumberFields\(|\.(u?int64|data|message|nested)\(\d+,")
 OWNER_ASSERTION = re.compile(r"assertInEventLoop\(|assertOwner\(|assertCurrent\(")
-TUPLE_ASSIGNMENT = re.compile(r"(^|[{:] |in |let |var )\s*\([\w$.?\[\]]+(, [\w$.?\[\]]+)+\) = \((?!\))[^()]*, ", re.M)
+TUPLE_ASSIGNMENT = re.compile(r"(^|\{ |case .*: |in |let |var )\s*\([\w$.?\[\]]+(, [\w$.?\[\]]+)+\) = \((?!\))[^()]*, ", re.M)
 DECLARATION = re.compile(r"^( *)(?:@\w+(?:\([^)]*\))? |[a-z]+ )*?(func|init|struct|class|enum|actor|extension)\b[?(< ]")
 
 

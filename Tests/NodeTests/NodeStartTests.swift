@@ -1,6 +1,7 @@
 // How a node finds its place in a cluster, and the starts that it rejects.
 import Foundation
 import MoonraftBase
+import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftStorage
@@ -38,6 +39,30 @@ import Testing
         } catch {
             return "\(error)"
         }
+    }
+
+    @Test func aMemberThatWasAddedByItsAddressJoinsUnderItsHostName() {
+        var options = joining()
+        let members = [
+            Member(id: 0xA, name: "a", peerURLs: ["http://10.0.0.1:2380"], clientURLs: []),
+            Member(id: 0xB, name: "", peerURLs: ["http://10.0.0.2:2380"], clientURLs: []),
+        ]
+        options.lookup = { (0xC1, members, IncarnationTable()) }
+        options.ownPeerURLs = ["http://b:2380"]
+        options.initialMembers = [("a", ["http://a:2380"]), ("b", options.ownPeerURLs)]
+
+        options.names = NameService {
+            [["a": "10.0.0.1", "b": "10.0.0.9"][$0] ?? $0]
+        } services: { _ in
+            []
+        }
+        #expect(rejection(options).contains("has no member with the peer URLs http://b:2380"))
+        options.names = NameService {
+            [["a": "10.0.0.1", "b": "10.0.0.2"][$0] ?? $0]
+        } services: { _ in
+            []
+        }
+        #expect(rejection(options) == "")
     }
 
     @Test func idsDependOnNoOrderButOnTheTokenAndTheTimeOfJoining() {

@@ -90,7 +90,7 @@ import Testing
         let one = "[[plugin]]\nname = \"p\"\n"
         let texts = [one, one + one + "id = \"q\""].map { toml in
             errorText {
-                try PluginTrial.run(
+                try StartCheck.run(
                     own: try fixture.bindings(toml), directory: fixture.root + "/plugins",
                     environment: fixture.environment, shared: nil)
             }

@@ -156,7 +156,7 @@ import Testing
 
     @Test func aTrialLeavesNoFileAndFindsTwoPluginsWithOne() throws {
         try fixture.write("sinks/old", "kept\n")
-        let sinks = TrialSinks(directory: directory)
+        let sinks = ProbeSinks(directory: directory)
         for path in ["old", "new"] { _ = try sinks.open(SinkOptions(path: path)) }
         #expect(try files() == ["old": "kept\n"])
         #expect(throws: SinkError("another plugin has it open")) { try sinks.open(SinkOptions(path: "new")) }

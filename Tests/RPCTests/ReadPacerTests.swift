@@ -25,9 +25,9 @@ final class TokenIdentifier: ClientIdentifier {
         init(isUnauthenticated: Bool) throws {
             var limits = RPCServerConfiguration()
             limits.sliceBytes = 2
-            limits.turnTime = .milliseconds(4)
+            limits.quantum = .milliseconds(4)
             limits.unauthenticatedSliceBytes = 1
-            limits.unauthenticatedTurnTime = .milliseconds(2)
+            limits.unauthenticatedQuantum = .milliseconds(2)
             limits.unauthenticatedTimeDivisor = 5
             let loop = ServerLoop(eventLoop: channel.eventLoop, index: 0, configuration: limits)
             loop.loginPolicy = isUnauthenticated ? TokenIdentifier() : nil
@@ -55,7 +55,7 @@ final class TokenIdentifier: ClientIdentifier {
         }
     }
 
-    @Test func aClientGoesOnAsSoonAsTheOthersHaveHadTheirTurn() throws {
+    @Test func aClientGoesOnAsSoonAsTheOthersHaveHadTheirQuantum() throws {
         let client = try Paced(isUnauthenticated: false)
         try client.send("abcdefghij")
         #expect(client.events == "abcd|")
@@ -63,7 +63,7 @@ final class TokenIdentifier: ClientIdentifier {
         #expect(client.events == "abcd|efgh|ij|")
     }
 
-    @Test func anUnauthenticatedClientPausesAfterEachTurnUntilItLogsIn() throws {
+    @Test func anUnauthenticatedClientPausesAfterEachQuantumUntilItLogsIn() throws {
         let client = try Paced(isUnauthenticated: true)
         try client.send("abcdefghij")
         client.wait(untilMilliseconds: 9)
@@ -119,14 +119,14 @@ final class TokenIdentifier: ClientIdentifier {
         limits.unauthenticatedTimeDivisor = 5
         limits.maxUnauthenticatedPause = .milliseconds(17)
         let start = NIODeadline.uptimeNanoseconds(0)
-        var budget = TurnBudget(limits, now: start)
+        var budget = QuantumBudget(limits, now: start)
         var amongThree: [TimeAmount] = []
         var amongMany: [TimeAmount] = []
         for _ in 0..<4 {
             budget.spend(.milliseconds(1))
-            amongThree.append(budget.nextUnauthenticatedTurn(rivals: 2) - start)
-            amongMany.append(budget.nextUnauthenticatedTurn(rivals: 100) - start)
-            budget.beginTurn(now: start, afterPause: true)
+            amongThree.append(budget.nextUnauthenticatedQuantum(rivals: 2) - start)
+            amongMany.append(budget.nextUnauthenticatedQuantum(rivals: 100) - start)
+            budget.beginQuantum(now: start, afterPause: true)
         }
         #expect(amongThree == [5, 10, 15, 15].map(TimeAmount.milliseconds))
         #expect(amongMany == [5, 10, 15, 18].map(TimeAmount.milliseconds))

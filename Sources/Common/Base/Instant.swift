@@ -1,3 +1,5 @@
+import Synchronization
+
 /// A moment on a member's monotonic clock. Lengths of time are `Duration`.
 ///
 /// It is not `ContinuousClock.Instant`, because the core reads no clock: the node and the simulator pass the time in. It is the
@@ -34,6 +36,16 @@ package struct Instant: Hashable, Comparable, Sendable {
         instant >= earlier
             ? .nanoseconds(Int64(clamping: instant.nanoseconds - earlier.nanoseconds))
             : .nanoseconds(-Int64(clamping: earlier.nanoseconds - instant.nanoseconds))
+    }
+}
+
+extension Instant: AtomicRepresentable {
+    package static func encodeAtomicRepresentation(_ instant: consuming Instant) -> UInt64.AtomicRepresentation {
+        UInt64.encodeAtomicRepresentation(instant.nanoseconds)
+    }
+
+    package static func decodeAtomicRepresentation(_ storage: consuming UInt64.AtomicRepresentation) -> Instant {
+        Instant(nanoseconds: UInt64.decodeAtomicRepresentation(storage))
     }
 }
 

@@ -300,7 +300,7 @@ package nonisolated struct Format_Additions: Sendable {
   /// Clears the value of `timer`. Subsequent reads from it will return its default value.
   package mutating func clearTimer() {self._timer = nil}
 
-  package var claimMilliseconds: UInt64 = 0
+  package var reservationMilliseconds: UInt64 = 0
 
   package var isRetry: Bool = false
 
@@ -1173,7 +1173,7 @@ nonisolated extension Format_ImportPosition: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Additions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}claim_milliseconds\0\u{3}is_retry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}reservation_milliseconds\0\u{3}is_retry\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1186,7 +1186,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.writes) }()
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._timer) }()
-      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.claimMilliseconds) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.reservationMilliseconds) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.isRetry) }()
       default: break
       }
@@ -1213,8 +1213,8 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     try { if let v = self._timer {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
-    if self.claimMilliseconds != 0 {
-      try visitor.visitSingularUInt64Field(value: self.claimMilliseconds, fieldNumber: 6)
+    if self.reservationMilliseconds != 0 {
+      try visitor.visitSingularUInt64Field(value: self.reservationMilliseconds, fieldNumber: 6)
     }
     if self.isRetry != false {
       try visitor.visitSingularBoolField(value: self.isRetry, fieldNumber: 7)
@@ -1228,7 +1228,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     if lhs.writes != rhs.writes {return false}
     if lhs.leases != rhs.leases {return false}
     if lhs._timer != rhs._timer {return false}
-    if lhs.claimMilliseconds != rhs.claimMilliseconds {return false}
+    if lhs.reservationMilliseconds != rhs.reservationMilliseconds {return false}
     if lhs.isRetry != rhs.isRetry {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true

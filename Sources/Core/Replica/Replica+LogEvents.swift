@@ -16,7 +16,9 @@ extension Replica {
             .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
             .usersImported, .importEnded, .featureLevelUnsupported:
             break
-        case .featureLevelRaised: effects.logEvents.append(.featureLevelRaised(machine.featureLevel))
+        case .featureLevelRaised:
+            // Every new cluster is raised at once. That is no news for its operator.
+            if machine.store.currentRevision > 1 { effects.logEvents.append(.featureLevelRaised(machine.featureLevel)) }
         case .revisionRaised:
             effects.logEvents.append(
                 .note(.info, "the restored cluster continues at revision \(machine.store.currentRevision)"))

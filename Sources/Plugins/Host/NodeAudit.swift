@@ -177,5 +177,5 @@ extension JSONValue {
     package static func counter(_ number: UInt64) -> JSONValue { .integer(Int64(clamping: number)) }
 
     /// The id of a member or cluster, as `moonctl` prints it.
-    package static func id(_ id: UInt64) -> JSONValue { .string(id.description) }
+    package static func id(_ id: UInt64) -> JSONValue { .string(id.hexadecimal) }
 }

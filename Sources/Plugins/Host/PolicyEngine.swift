@@ -164,7 +164,7 @@ package final class PolicyEngine: Sendable {
     ///
     /// - Throws: the error that would prevent their start.
     func tryOut(_ shared: SharedBindings) throws {
-        try PluginTrial.run(
+        try StartCheck.run(
             own: holder.current.own.map(\.binding), directory: directory, environment: environment, shared: shared)
     }
 

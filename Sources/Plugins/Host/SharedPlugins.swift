@@ -75,7 +75,7 @@ package final class SharedPlugins: Sendable {
     package func stop() {
         state.withLock { $0.isStopping = true }
         wakeUps.post(())
-        // The trial of a set opens files on the disk of the sinks, which may be stalled.
+        // The start check of a set opens files on the disk of the sinks, which may be stalled.
         let deadline = Instant.now + Self.stopTimeout
         thread.withLock { $0 }?.join(until: { Instant.now > deadline })
     }

@@ -4,7 +4,7 @@ import Synchronization
 
 /// Finds errors in a new set for the cluster before it is stored, because later sets would inherit them.
 ///
-/// It runs the ``PluginTrial`` that each member runs before an activation, but needs no member. So it cannot find errors in
+/// It runs the ``StartCheck`` that each member runs before an activation, but needs no member. So it cannot find errors in
 /// the members' files, environment variables or own bindings.
 package enum SetCheck {
     /// Why a set must not be stored, and what the operator can do.
@@ -27,7 +27,7 @@ package enum SetCheck {
         let warnings = Mutex([String]())
         do throws(PluginError) {
             let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages, shadows: shadows)
-            try PluginTrial.run(own: [], directory: "", environment: environment, shared: shared) { entry in
+            try StartCheck.run(own: [], directory: "", environment: environment, shared: shared) { entry in
                 guard entry.message == PluginCheck.undecided else { return }
                 let error = entry.fields.first?.value ?? ""
                 warnings.withLock { $0.append("\(entry.plugin): \(entry.message); here it fails with: \(error)") }

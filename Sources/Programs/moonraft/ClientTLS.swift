@@ -38,7 +38,8 @@ final class ClientTLS: Sendable {
         return settings.clients.advertise.filter { $0.isSecure && !$0.isUnixSocket }.compactMap { url in
             // The server may want a certificate, which this client lacks.
             guard
-                case (.client, let reason)? = TLSContext.trial(client: client, server: server.newest(), host: url.host)
+                case (.client, let reason)? = TLSContext.checkHandshake(
+                    client: client, server: server.newest(), host: url.host)
             else { return nil }
             return "clients that connect to \(url) will reject --cert-file: \(reason)"
         }

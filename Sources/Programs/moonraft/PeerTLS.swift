@@ -41,7 +41,8 @@ final class PeerTLS: Sendable {
     func problems(at urls: [EndpointURL]) -> [String] {
         guard let client, let server else { return [] }
         return urls.filter(\.isSecure).compactMap { url in
-            TLSContext.trial(client: client.newest(), server: server.newest(), host: url.host).map { side, reason in
+            TLSContext.checkHandshake(client: client.newest(), server: server.newest(), host: url.host).map {
+                side, reason in
                 side == .client
                     ? "members that connect to \(url) will reject --peer-cert-file: \(reason)"
                     : "members will reject the certificate with which this one connects: \(reason)"

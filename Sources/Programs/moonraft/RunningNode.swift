@@ -203,7 +203,7 @@ final class RunningNode {
     /// Logs one line that summarizes the start.
     func announce() {
         let settings = loaded.configuration
-        let leader = node.status.leader.load(ordering: .relaxed)
+        let leader = MemberID(node.status.leader.load(ordering: .relaxed))
         logger.info(
             "ready",
             metadata: [

@@ -2,15 +2,16 @@
 
 import MoonraftMetrics
 import MoonraftPeering
+import MoonraftSettings
 import NIOCore
 
 /// Limits and options of the API. Names in brackets are the settings that replace a value in a running server; their
 /// defaults are in `NodeConfiguration`.
 package struct APIOptions: Sendable {
     /// Longest request in bytes (`limits.max-request-bytes`).
-    package var maxRequestBytes = 1_572_864
+    package var maxRequestBytes = NodeConfiguration().limits.maxRequestBytes
     /// Operations of one transaction (`limits.max-txn-ops`).
-    package var maxTxnOps = 128
+    package var maxTxnOps = NodeConfiguration().limits.maxTransactionOperations
     /// The shortest TTL of a lease. A request for less gets this TTL (etcd: 1.5 election timeouts, rounded up).
     package var minimumLeaseTTLSeconds: Int64 = 2
     /// Nil: no quota (`storage.quota`).
@@ -20,12 +21,12 @@ package struct APIOptions: Sendable {
     package var maxSpaceWait = Duration.seconds(3)
     /// Idle time after which a watcher gets a progress notification, if its client asked for them
     /// (`watch.progress-notify-interval`).
-    package var progressNotifyInterval: Duration = .seconds(600)
+    package var progressNotifyInterval = NodeConfiguration().watch.progressNotifyInterval
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
-    package var eventQueueLength = 8_192
+    package var eventQueueLength = NodeConfiguration().limits.eventBusQueue
     package var eventQueueBytes = 64 << 20
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
-    package var maxResponseBytes = Int(Int32.max)
+    package var maxResponseBytes = NodeConfiguration().limits.maxResponseBytes
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
     /// Requests are rejected while more than this many committed entries wait to be applied. The limit is high because
@@ -35,7 +36,7 @@ package struct APIOptions: Sendable {
     /// writes are rejected.
     package var maxWaitingWriteBytes = 256 << 20
     /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
-    package var slowRequestTime: Duration = .milliseconds(300)
+    package var slowRequestTime = NodeConfiguration().log.slowRequest
     /// Whether `/metrics` has `grpc_server_handling_seconds` (`metrics.level`).
     package var servesCallDurations = false
     /// Returns the number of dropped log lines.
@@ -53,7 +54,7 @@ package struct APIOptions: Sendable {
     /// Issues and verifies signed tokens (`auth.token`). Nil for simple tokens.
     package var signedTokens: SignedTokens?
     /// The bcrypt cost of new password hashes (`auth.bcrypt-cost`).
-    package var passwordCost = 10
+    package var passwordCost = NodeConfiguration().auth.bcryptCost
     /// `auth.anonymous-status-and-keepalive`
     package var allowsAnonymousStatusAndKeepAlive = false
     /// `auth.password-change-ends-watches`

@@ -21,6 +21,8 @@ package final class APIServer: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let node: Node
     private let options: APIOptions
+    /// A loop forgets its services when the server closes, but their requests still have to end then.
+    private let services: [NIOLoopBound<APILoop>]
     private let rangeThread: RangeThread
     private let rangeThreadHandle: OwnedThread
     private let passwords: PasswordThread
@@ -40,6 +42,7 @@ package final class APIServer: Sendable {
         self.policy = policy
         group = MultiThreadedEventLoopGroup(numberOfThreads: loopCount)
         let problem = NIOLockedValueBox<(any Error)?>(nil)
+        let built = NIOLockedValueBox<[NIOLoopBound<APILoop>]>([])
         let rangeThread = RangeThread(node: node, fatal: fatal)
         self.rangeThread = rangeThread
         rangeThreadHandle = rangeThread.start()
@@ -68,6 +71,7 @@ package final class APIServer: Sendable {
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
                     collector, admin, reporter)
+                built.withLockedValue { $0.append(NIOLoopBound(served, eventLoop: loop.eventLoop)) }
                 loop.userState = served
                 loop.loginPolicy = served.path
                 return served.services()
@@ -77,6 +81,7 @@ package final class APIServer: Sendable {
             }
         }
         if let problem = problem.withLockedValue({ $0 }) { throw problem }
+        services = built.withLockedValue { $0 }
         let loops = rpc.loops
         collector.loops.withLock { $0 = loops }
         console?.loops.withLock { $0 = loops }
@@ -126,10 +131,8 @@ package final class APIServer: Sendable {
     package func drain() throws {
         try metricsServer.withLock { $0 }?.close()
         try rpc.drainAndClose()
-        for loop in rpc.loops {
-            try loop.eventLoop.submit {
-                loop.batch { (loop.userState as? APILoop)?.stopWaiting() }
-            }.wait()
+        for served in services {
+            try served.eventLoop.submit { served.value.context.loop.batch(served.value.stopWaiting) }.wait()
         }
         console?.stop()
         rangeThread.stop()

@@ -2,7 +2,6 @@
 
 import Glibc
 import MoonraftBase
-import Synchronization
 
 extension Instant {
     package static var now: Instant {
@@ -17,14 +16,4 @@ package func timeSince1970() -> Duration {
     var time = timespec()
     clock_gettime(CLOCK_REALTIME, &time)
     return Duration(time)
-}
-
-extension Instant: AtomicRepresentable {
-    package static func encodeAtomicRepresentation(_ instant: consuming Instant) -> UInt64.AtomicRepresentation {
-        UInt64.encodeAtomicRepresentation(instant.nanoseconds)
-    }
-
-    package static func decodeAtomicRepresentation(_ storage: consuming UInt64.AtomicRepresentation) -> Instant {
-        Instant(nanoseconds: UInt64.decodeAtomicRepresentation(storage))
-    }
 }

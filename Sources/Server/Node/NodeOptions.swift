@@ -1,12 +1,14 @@
 import MoonraftBase
+import MoonraftDNS
 import MoonraftMVCC
 import MoonraftReplica
+import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftStorage
 
 /// Everything that is needed to open a node.
 package struct NodeOptions: Sendable {
-    package var name = "default"
+    package var name = NodeConfiguration().member.name
     package var dataDirectory = ""
     /// Peer URLs of the initial members by name, including this one.
     package var initialMembers: [(name: String, peerURLs: [String])] = []
@@ -19,26 +21,28 @@ package struct NodeOptions: Sendable {
     package var formed: FormedPlace?
     /// Asks a running member about its cluster. A joining member uses this.
     package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], incarnations: IncarnationTable))?
-    package var clusterToken = "etcd-cluster"
-    package var preVote = true
+    /// Tells a joining member that a host name and an address are the same place.
+    package var names = NameService.system()
+    package var clusterToken = NodeConfiguration().cluster.initialToken
+    package var preVote = NodeConfiguration().raft.preVote
     package var replica = ReplicaConfiguration()
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
     package var store = MVCCConfiguration()
     package var machine = StateMachineConfiguration()
     /// The maximum number of requests queued for the replica (`limits.replica-mailbox`).
-    package var mailboxCapacity = 16_384
+    package var mailboxCapacity = NodeConfiguration().limits.replicaMailbox
     /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000
     /// Every record is verified once in this time; nil for a constant low rate (`corrupt-check-time`).
     package var scrubInterval: Duration?
     /// Syncs and commits longer than this are reported; `.max` means never (`log.slow-disk`).
-    package var slowDiskTime: Duration = .seconds(1)
+    package var slowDiskTime = NodeConfiguration().log.slowDisk
     /// Applying a batch for longer than this is reported; `.max` means never (`log.slow-apply`).
-    package var slowApplyTime: Duration = .milliseconds(100)
+    package var slowApplyTime = NodeConfiguration().log.slowApply
     package var maxEntryBytes = 16 << 20
     /// How long a session that makes no requests lasts (etcd's `auth-token-ttl`).
-    package var tokenLifetime: Duration = .seconds(300)
+    package var tokenLifetime = Duration.seconds(NodeConfiguration().auth.tokenSeconds)
 
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }

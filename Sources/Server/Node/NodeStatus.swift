@@ -108,7 +108,7 @@ import Synchronization
     package let plugins = Mutex(PluginState())
     /// The timers of plugins, just as new.
     package let timers = Mutex(TimerTable())
-    package let claims = KeyClaims()
+    package let reservations = KeyReservations()
 
     package init() {}
 

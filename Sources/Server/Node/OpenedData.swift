@@ -6,8 +6,10 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftText
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
@@ -222,7 +224,13 @@ private struct Place {
         }
         let found = try lookup()
         let own = options.ownPeerURLs.sorted()
-        guard let member = found.members.first(where: { $0.peerURLs.sorted() == own }) else {
+        // Names are resolved only if no member has the same spelling, because a lookup can take seconds.
+        let member =
+            found.members.first { $0.peerURLs.sorted() == own }
+            ?? found.members.first {
+                $0.peerURLs.count == own.count && $0.peerURLs.allSatisfy { options.isURL($0, among: own) }
+            }
+        guard let member else {
             throw NodeStartError(
                 description: """
                     cluster \(found.clusterID.hexadecimal) has no member with the peer URLs \
@@ -242,7 +250,7 @@ private struct Place {
         }
         let listed = Set(options.initialMembers.flatMap(\.peerURLs))
         guard found.members.count == options.initialMembers.count,
-            found.members.allSatisfy({ $0.peerURLs.contains(where: listed.contains) })
+            found.members.allSatisfy({ $0.peerURLs.contains { options.isURL($0, among: Array(listed)) } })
         else {
             let known = found.members.map { $0.peerURLs.joined(separator: ",") }
             throw NodeStartError(
@@ -253,5 +261,13 @@ private struct Place {
         }
         self.init(beginning: .join, clusterID: found.clusterID, memberID: member.id)
         others = found.members
+    }
+}
+
+extension NodeOptions {
+    /// Whether one of the URLs leads to the same place, however its host is spelled. etcd compares them like this too.
+    fileprivate func isURL(_ url: String, among urls: [String]) -> Bool {
+        if urls.contains(url) { return true }
+        return (try? EndpointURL(url))?.isAmong(urls.compactMap { try? EndpointURL($0) }, names) ?? false
     }
 }

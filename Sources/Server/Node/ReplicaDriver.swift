@@ -322,7 +322,7 @@ final class ReplicaDriver {
             isAuthOutdated = true
         case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
         case .timerAdvanced: publishTimers()
-        case .contention(let contention): parts.status.claims.note(contention, index: applied.index)
+        case .contention(let contention): parts.status.reservations.note(contention, index: applied.index)
         case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):
             events.append(.membership(MembershipEvent(kind: .updated, memberID: id)))

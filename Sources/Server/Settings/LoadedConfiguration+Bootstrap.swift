@@ -121,7 +121,7 @@ extension LoadedConfiguration {
 
 extension EndpointURL {
     /// Whether one of the URLs leads to the same place, however its host is spelled.
-    fileprivate func isAmong(_ urls: [EndpointURL], _ names: NameService) -> Bool {
+    package func isAmong(_ urls: [EndpointURL], _ names: NameService) -> Bool {
         urls.contains(self)
             || urls.contains {
                 $0.scheme == scheme && $0.port == port

@@ -1,8 +1,13 @@
 import MoonraftLogging
+import MoonraftMVCC
+import MoonraftPeering
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftStorage
 import MoonraftTOML
 import MoonraftText
+import NIOCore
 
 /// All settings of a node, typed and grouped like the sections of the TOML file.
 ///
@@ -76,14 +81,14 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Whether a member's certificate may name addresses other than the one it connects from.
         package var skipsAddressCheck = false
         package var pluginMismatch = PluginMismatch.warn
-        package var dialTimeout = Duration.seconds(3)
+        package var dialTimeout = Duration(PeerConfiguration().connectTimeout)
         /// Messages waiting for one member.
-        package var queueMessages = 4096
-        package var queueBytes = 64 << 20
+        package var queueMessages = PeerConfiguration().maxQueuedMessages
+        package var queueBytes = PeerConfiguration().maxQueuedBytes
         /// Longest time without progress.
-        package var snapshotTimeout = Duration.seconds(30)
+        package var snapshotTimeout = Duration(PeerConfiguration().snapshotIdleTimeout)
         /// The limit for one transfer, in bytes per second.
-        package var snapshotRate = 1 << 40
+        package var snapshotRate = PeerConfiguration().snapshotBytesPerSecond
     }
 
     /// The bootstrap configuration of the cluster, and the rules for membership changes.
@@ -112,34 +117,34 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var maxFeatureLevel: FeatureLevel?
         package var forcesNewCluster = false
         package var forcedMember = ""
-        package var strictReconfigurationCheck = true
-        package var maxLearners = 1
+        package var strictReconfigurationCheck = ReplicaConfiguration().strictReconfiguration
+        package var maxLearners = ReplicaConfiguration().maxLearners
         /// Zero: wait until all initial members have connected.
-        package var bootstrapWait = Duration.zero
+        package var bootstrapWait = ReplicaConfiguration().bootstrapWait
 
         package var isManaged: Bool { size > 0 }
     }
 
     /// Raft timing and log retention.
     package struct Raft: Equatable, Sendable {
-        package var heartbeatInterval = Duration.milliseconds(100)
-        package var electionTimeout = Duration.milliseconds(1000)
+        package var heartbeatInterval = ReplicaConfiguration().tickInterval
+        package var electionTimeout = ReplicaConfiguration().electionTimeout
         package var preVote = true
         /// Applied entries between two snapshots.
-        package var snapshotCount = 10_000
+        package var snapshotCount = Int(ReplicaConfiguration().snapshotCount)
         /// Entries kept in the log behind a snapshot.
-        package var snapshotCatchUpEntries = 5_000
+        package var snapshotCatchUpEntries = Int(ReplicaConfiguration().catchUpEntries)
     }
 
     /// The write-ahead log and the backend.
     package struct Storage: Equatable, Sendable {
-        package var walSegmentBytes = 64 << 20
-        package var backendBatchInterval = Duration.milliseconds(100)
-        package var backendBatchLimit = 10_000
-        package var checksums = true
+        package var walSegmentBytes = WALConfiguration().segmentBytes
+        package var backendBatchInterval = ReplicaConfiguration().backendInterval
+        package var backendBatchLimit = ReplicaConfiguration().backendBatchRecords
+        package var checksums = BackendConfiguration().checksums
         package var corruptCheckTime = Duration.zero
-        package var mapBytes = 64 << 30
-        package var readerTimeout = Duration.seconds(30)
+        package var mapBytes = Int(BackendConfiguration().mapBytes)
+        package var readerTimeout = BackendConfiguration().readerTimeout
         /// Nil switches the quota off.
         package var quotaBytes: Int? = NodeConfiguration.defaultQuotaBytes
     }
@@ -165,13 +170,13 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Filled by loading.
         package var automatic = Automatic.off
         /// Revisions processed in one step.
-        package var batchLimit = 1_000
+        package var batchLimit = ReplicaConfiguration().compactionBatch
         /// Pause between two steps.
-        package var sleepInterval = Duration.milliseconds(10)
+        package var sleepInterval = ReplicaConfiguration().compactionPause
         /// The percentage of the quota at which history is compacted; 0: never.
-        package var quotaPercent = 0
+        package var quotaPercent = QuotaCompaction().percent
         /// The number of revisions that this compaction keeps.
-        package var quotaRetention = 10_000
+        package var quotaRetention = Int(QuotaCompaction().retention)
     }
 
     /// Scheduled backups.
@@ -184,7 +189,8 @@ package struct NodeConfiguration: Equatable, Sendable {
     }
 
     package struct Lease: Equatable, Sendable {
-        package var checkpointInterval = Duration.seconds(300)
+        package var checkpointInterval = Duration.milliseconds(
+            StateMachineConfiguration().leaseCheckpointIntervalMilliseconds)
     }
 
     package struct Watch: Equatable, Sendable {
@@ -208,9 +214,9 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var maxRequestBytes = MessageLimits.requestBytes
         package var maxTransactionOperations = 128
         package var maxResponseBytes = Int(Int32.max)
-        package var rangeChunkKeys = 1_000
+        package var rangeChunkKeys = MVCCConfiguration().rangeChunkKeys
         package var replicaMailbox = 16_384
-        package var pendingProposals = 50_000
+        package var pendingProposals = ReplicaConfiguration().maxPendingProposals
         package var eventBusQueue = 8_192
         /// Zero means the limit of open files minus 150.
         package var connections = 0
@@ -257,7 +263,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     }
 
     /// The quota for the value 0, as in etcd.
-    package static let defaultQuotaBytes = 2 << 30
+    package static let defaultQuotaBytes = Int(StateMachineConfiguration.defaultQuotaBytes)
 
     /// The name that `[[plugin]]` tables have in the file.
     static let pluginTableKey = "plugin"

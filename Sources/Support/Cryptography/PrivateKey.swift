@@ -14,8 +14,8 @@ package struct PrivateKey: Sendable {
             case .p256, .p384, .p521: .ecdsa(.sha256)
             case .ed25519: .ed25519
             }
-        let isSound = [UInt8]("moonraft".utf8).withUnsafeBytes { trial in
-            signature(of: trial, method).map { publicKey.isValid($0, of: trial, method) } ?? false
+        let isSound = [UInt8]("moonraft".utf8).withUnsafeBytes { sample in
+            signature(of: sample, method).map { publicKey.isValid($0, of: sample, method) } ?? false
         }
         if !isSound { return nil }
     }

@@ -3,7 +3,7 @@ import NIOCore
 
 /// Passes results from other threads to one event loop, with one wake-up per batch.
 ///
-/// Any thread may push. On its next turn the loop gets all new elements in one call, in order, and flushes each
+/// Any thread may push. In its next iteration the loop gets all new elements in one call, in order, and flushes each
 /// connection once afterwards. The length is limited by the number of requests in flight: every element completes one
 /// call, or is one batch of events from a bounded queue.
 package final class LoopOutbox<Element>: @unchecked Sendable {

@@ -9,7 +9,6 @@ import json
 import os
 import re
 import subprocess
-import time
 
 import pytest
 
@@ -311,20 +310,20 @@ def test_lock_runs_its_command_under_the_lock(ctl, background, p):
     key = holder.lines(1)[0]
     assert key.startswith(p + "/")
     waiter = background("lock", p, "--", "echo", "inside")
-    time.sleep(0.4)
+    eventually(lambda: len(ctl("get", p, "--prefix", "--keys-only").split()) == 2)
     assert waiter.process.poll() is None
     holder.interrupt()
     assert "inside" in waiter.finish()[1]
     assert ctl("get", p, "--prefix") == ""
 
 
-def test_elect(background, p):
+def test_elect(ctl, background, p):
     first = background("elect", p, "one")
     assert first.lines(2)[1] == "one"
     listener = background("elect", "-l", p)
     assert listener.lines(2)[1] == "one"
     second = background("elect", p, "two")
-    time.sleep(0.3)
+    eventually(lambda: len(ctl("get", p, "--prefix", "--keys-only").split()) == 2)
     first.interrupt()
     assert second.lines(2, timeout=10)[1] == "two"
     assert listener.lines(2, timeout=10)[1] == "two"

@@ -24,17 +24,19 @@ def restart(member, flags):
 
 
 def test_one_member_holds_the_level_but_cannot_lower_it(tmp_path, binary):
-    with Cluster(tmp_path, 3, flags=FLAGS + HOLD) as cluster:
+    with Cluster(tmp_path, 3, flags=FLAGS) as cluster:
+        for member in cluster.list():
+            member.flags = HOLD
         first, second, third = members = cluster.start().list()
         for member in (first, second):
-            restart(member, FLAGS)
+            restart(member, [])
         first.client.put(b"held")
         assert all(map(is_pending, members))
 
-        restart(third, FLAGS)
+        restart(third, [])
         eventually(lambda: not any(map(is_pending, members)), 20)
         eventually(lambda: "raised the feature level" in first.log_text())
 
-        restart(third, FLAGS + HOLD)
+        restart(third, HOLD)
         third.client.put(b"raised")
         assert not is_pending(third)

@@ -31,6 +31,19 @@ def described(members):
     return {m.name: (list(m.peerURLs), list(m.clientURLs), m.isLearner) for m in members}
 
 
+def test_a_member_that_was_added_by_its_address_joins_under_a_host_name(tmp_path):
+    with Cluster(tmp_path, size=1, flags=FLAGS) as alone:
+        first = alone.start().list()[0]
+        joining = alone.make()
+        first.client.call("Cluster.MemberAdd", peerURLs=[joining.peer_url], isLearner=True)
+        named = joining.peer_url.replace("127.0.0.1", "localhost")
+        joining.state, joining.initial = "existing", "%s=%s,%s=%s" % (first.name, first.peer_url, joining.name, named)
+        joining.flags = ["--initial-advertise-peer-urls", named]
+        joining.spawn()
+        first.client.put(b"k", b"v")
+        eventually(lambda: joining.status() and joining.client.get(b"k", serializable=True), 20)
+
+
 def test_member_errors(cluster):
     first, second, third = cluster.list()
     client = second.client

@@ -14,7 +14,7 @@ import pytest
 from accounts import add_user, password, switch_on
 from clusters import http_status
 from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, run
-from plugin_files import Plugins, reload
+from plugin_files import Plugins, reload, replace
 from plugin_sets import LIMIT, shared
 from receivers import Webhook
 from restores import restored
@@ -528,9 +528,13 @@ def test_a_plugin_moves_from_the_files_into_the_set_without_a_gap(shared):
     assert "with other files or settings" in shared.refusal("activate")
     assert_enforced()
     shared.put_in_force("limit", "admit_validate", LIMIT % 10)
+    # The members still bind it, so they go on with their own.
+    shared.ctl("deactivate")
+    assert_enforced()
+    shared.put_in_force("limit", "admit_validate", LIMIT % 10)
     for member in members:
         assert_enforced()
-        files[member.name].bind("")
+        replace(files[member.name].config, "plugin = []\n")
         reload(member)
     assert_enforced()
     shared.put_in_force("limit", "admit_validate", LIMIT % 99)

@@ -220,7 +220,6 @@ def test_sigterm_drains_and_exits_with_zero(tmp_path, binary):
         stream.open(b"nothing")
         for writer in writers:
             writer.start()
-        time.sleep(0.5)
         eventually(lambda: sum(o.revision is not None for writer in writers for o in writer.operations) > 50, 20)
         started = time.monotonic()
         assert member.terminate(timeout=10) == 0

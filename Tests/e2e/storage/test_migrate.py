@@ -122,7 +122,7 @@ def test_nothing_is_lost_while_clients_write(tmp_path):
     with old.client() as client:
         fill(client)
     writers = Writers(old.address)
-    time.sleep(1)
+    eventually(lambda: len(writers.acked) > 100, 20)
     told = migrate(new.address, old.address, "--cut-over").stdout
     writers.join()
     assert "HashKV" in told and "the new cluster accepts writes" in told, told

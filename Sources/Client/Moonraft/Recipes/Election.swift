@@ -33,7 +33,7 @@ extension MoonraftClient {
         of election: Key, as value: Value, ttl: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Leadership) async throws -> Output
     ) async throws -> Output {
-        try await WaitQueue(self, name: election, value: value).withTurn(ttl: ttl) {
+        try await WaitQueue(self, name: election, value: value).withFirstPlace(ttl: ttl) {
             try await body(Leadership(client: self, lock: $0))
         }
     }

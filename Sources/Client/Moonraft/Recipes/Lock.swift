@@ -30,6 +30,6 @@ extension MoonraftClient {
         _ name: Key, ttl: Duration = .seconds(10), timeout: Duration? = nil,
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Lock) async throws -> Output
     ) async throws -> Output {
-        try await WaitQueue(self, name: name).withTurn(ttl: ttl, timeout: timeout, body)
+        try await WaitQueue(self, name: name).withFirstPlace(ttl: ttl, timeout: timeout, body)
     }
 }

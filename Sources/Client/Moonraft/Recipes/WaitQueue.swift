@@ -21,7 +21,7 @@ package struct WaitQueue: Sendable {
     }
 
     /// Waits for the turn, and runs `body` until it returns or the turn is lost.
-    package func withTurn<Output: Sendable>(
+    package func withFirstPlace<Output: Sendable>(
         ttl: Duration, timeout: Duration? = nil, _ body: @escaping @Sendable (Lock) async throws -> Output
     ) async throws -> Output {
         let deadline = timeout?.fromNow

@@ -174,7 +174,7 @@ extension Formation.Obstacle: CustomStringConvertible {
         case .notWantedYet(let size): "members of the cluster have cluster.size = \(size), which leaves this one out"
         case .admission: "the leader adds one member at a time, and replaces a member only while that one is silent"
         case .otherCluster(let id):
-            "the data directory holds a removed member of another cluster than \(id); empty it"
+            "the data directory holds a removed member of another cluster than \(id.hexadecimal); empty it"
         }
     }
 }

@@ -21,7 +21,7 @@ package struct Additions: Equatable, Sendable {
     package var leases: [SharedLease] = []
     package var timer: TimerStep?
     /// How long other proposers should leave the keys of `reads` alone after a conflict.
-    package var claimMilliseconds: UInt64 = 0
+    package var reservationMilliseconds: UInt64 = 0
     /// Whether an earlier entry of the same request has had a conflict.
     package var isRetry = false
 
@@ -40,7 +40,7 @@ package struct Additions: Equatable, Sendable {
                 }
             }
             if let timer { writer.message(5, timer.encoded) }
-            writer.uint64(6, claimMilliseconds)
+            writer.uint64(6, reservationMilliseconds)
             writer.bool(7, isRetry)
         }
     }
@@ -58,7 +58,7 @@ package struct Additions: Equatable, Sendable {
             case 5:
                 guard let step = try? TimerStep(try reader.slice(tag)) else { throw .truncated }
                 timer = step
-            case 6: claimMilliseconds = try reader.uint64(tag)
+            case 6: reservationMilliseconds = try reader.uint64(tag)
             case 7: isRetry = try reader.bool(tag)
             default: try reader.skip(tag)
             }
@@ -179,12 +179,12 @@ package struct Contention: Equatable, Sendable {
     package var isLost: Bool
     /// Ranges that the entry has read. The one that had changed is the first.
     package var ranges: [KeyInterval]
-    package var claimMilliseconds: UInt64
+    package var reservationMilliseconds: UInt64
 
-    package init(proposer: UInt64, isLost: Bool, ranges: [KeyInterval], claimMilliseconds: UInt64) {
+    package init(proposer: UInt64, isLost: Bool, ranges: [KeyInterval], reservationMilliseconds: UInt64) {
         self.proposer = proposer
         self.isLost = isLost
         self.ranges = ranges
-        self.claimMilliseconds = claimMilliseconds
+        self.reservationMilliseconds = reservationMilliseconds
     }
 }

@@ -38,7 +38,7 @@ extension StateMachine {
         let reads = (stale.map { [additions.reads[$0]] } ?? []) + additions.reads.prefix(Contention.maxRanges - 1)
         return Contention(
             proposer: additions.proposer, isLost: stale != nil, ranges: reads.map(\.interval),
-            claimMilliseconds: additions.claimMilliseconds)
+            reservationMilliseconds: additions.reservationMilliseconds)
     }
 
     // MARK: Checks

@@ -11,8 +11,9 @@ package final class PluginSet: Sendable {
     package let hasAuthn: Bool
     /// Whether a request may be evaluated again because of a conflict.
     let tracksReads: Bool
-    /// The plugins that this member binds in its own configuration.
-    package var own: [LoadedPlugin] { plugins.filter { !$0.binding.isShared } }
+    /// The plugins that this member binds in its own configuration. One that the shared set binds too is not in `plugins`,
+    /// and runs again when a later set lacks it.
+    package let own: [LoadedPlugin]
 
     /// All bindings in the order in which they run, each followed by its shadows.
     package var inOrder: [LoadedPlugin] {
@@ -35,7 +36,7 @@ package final class PluginSet: Sendable {
 
     /// A set without plugins.
     package convenience init(environment: PluginEnvironment) {
-        self.init(plugins: [], environment: environment, shared: nil)
+        self.init(plugins: [], own: [], environment: environment, shared: nil)
     }
 
     /// Loads and checks every binding: package, manifest, digest, configuration, syntax, declared hooks, `init`.
@@ -91,16 +92,19 @@ package final class PluginSet: Sendable {
                 try LoadedPlugin(binding, package: package, manifest: manifest, environment: environment, previous: old)
             )
         }
+        let ownPlugins = plugins.filter { !$0.binding.isShared }
         plugins = try Self.withoutMovedBindings(plugins)
         try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
         for plugin in plugins { try PluginCheck.run(plugin) }
         try environment.checkAuditRule(plugins)
         try Self.checkShadows(plugins, previous: previous?.plugins ?? [])
-        self.init(plugins: plugins, environment: environment, shared: shared)
+        self.init(plugins: plugins, own: ownPlugins, environment: environment, shared: shared)
     }
 
-    private init(plugins: [LoadedPlugin], environment: PluginEnvironment, shared: SharedBindings?) {
+    private init(plugins: [LoadedPlugin], own: [LoadedPlugin], environment: PluginEnvironment, shared: SharedBindings?)
+    {
         self.plugins = plugins
+        self.own = own
         self.shared = shared
         self.environment = environment
         chains = PluginHook.allCases.map { hook in

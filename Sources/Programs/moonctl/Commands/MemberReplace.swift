@@ -37,16 +37,17 @@ struct ReplacePlan: Equatable {
     func problem(_ members: [Etcdserverpb_Member], wasRemoved: Bool = false) -> String? {
         let new = newcomer(members)
         if new == nil, !wasRemoved, !members.contains(where: { $0.id == old }) {
-            return "there is no member \(hex(old)), and none with the peer URLs of a new one. If it was removed to "
+            return
+                "there is no member \(old.hexadecimal), and none with the peer URLs of a new one. If it was removed to "
                 + "be replaced, continue with: \(addition)"
         }
         if let new {
             if !new.name.isEmpty && new.name != name {
-                return "member \(hex(new.id)) at \(new.peerUrls.joined(separator: ",")) is called "
+                return "member \(new.id.hexadecimal) at \(new.peerUrls.joined(separator: ",")) is called "
                     + "\(GoText.quote(new.name)), not \(GoText.quote(name))"
             }
         } else if let other = members.first(where: { $0.name == name && $0.id != old }) {
-            return "member \(hex(other.id)) is already called \(GoText.quote(name))"
+            return "member \(other.id.hexadecimal) is already called \(GoText.quote(name))"
         }
         return nil
     }
@@ -81,17 +82,15 @@ struct ReplacePlan: Equatable {
             return "start its process with an empty data directory and ETCD_INITIAL_CLUSTER_STATE=existing, and wait "
                 + "until it has published its name"
         case .promote:
-            let id = newcomer(members).map { hex($0.id) } ?? "(the new id)"
+            let id = newcomer(members).map { $0.id.hexadecimal } ?? "(the new id)"
             return "wait until it is in sync and give it a vote: moonctl member promote \(id)"
-        case .remove: return "remove the old member: moonctl member remove \(hex(old))"
+        case .remove: return "remove the old member: moonctl member remove \(old.hexadecimal)"
         }
     }
 
     private var addition: String {
         "moonctl member add \(name) --learner --peer-urls=\(peerURLs.joined(separator: ","))"
     }
-
-    private func hex(_ id: UInt64) -> String { id.hexadecimal }
 }
 
 /// The command.

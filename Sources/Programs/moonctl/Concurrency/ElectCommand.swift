@@ -28,8 +28,8 @@ struct ElectCommand: ClientCommand {
         let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
         let election = Key(bytes: Data(name.bytes))
         guard !listen, let proposal else { return try await observe(election, session) }
-        try await Turn.take(election, value: Value(bytes: Data(proposal.bytes)), ttl: Self.ttl, session) {
-            try await Turn.hold($0, session)
+        try await QueuedLock.acquire(election, value: Value(bytes: Data(proposal.bytes)), ttl: Self.ttl, session) {
+            try await QueuedLock.hold($0, session)
         }
     }
 

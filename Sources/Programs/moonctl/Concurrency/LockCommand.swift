@@ -25,9 +25,9 @@ struct LockCommand: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
         let words = program.map(\.bytes)
-        let failure = try await Turn.take(Key(bytes: Data(name.bytes)), ttl: ttl, session) { lock in
+        let failure = try await QueuedLock.acquire(Key(bytes: Data(name.bytes)), ttl: ttl, session) { lock in
             if words.isEmpty {
-                try await Turn.hold(lock, session)
+                try await QueuedLock.hold(lock, session)
                 return nil as ChildProcess.Failure?
             }
             // If the lock is lost, the program has half of the lease's remaining time to stop.

@@ -188,7 +188,7 @@ final class HookEvaluation {
                 attempts.reader = reads.plugins[0]
                 return run { .wait(for: .turn) }
             }
-            draft.claimMilliseconds = attempts.claimMilliseconds(roundTrip: queue.roundTrip)
+            draft.reservationMilliseconds = attempts.reservationMilliseconds(roundTrip: queue.roundTrip)
             draft.isRetry = attempts.losses > 0
         }
         draft.proposer = queue.proposer

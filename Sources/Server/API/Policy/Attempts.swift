@@ -10,7 +10,7 @@ final class Attempts {
     static let defaultTimeout = TimeAmount.seconds(30)
     /// How much earlier than its client's deadline a request gives up at most, so the client still gets the reason.
     private static let maxMargin = TimeAmount.milliseconds(250)
-    private static let shortestClaim = TimeAmount.milliseconds(20)
+    private static let shortestReservation = TimeAmount.milliseconds(20)
     private static let maxDoublings: UInt64 = 6
 
     let deadline: NIODeadline
@@ -34,8 +34,9 @@ final class Attempts {
     /// How long the other members wait for its next entry if this one loses. Each loss doubles the time.
     ///
     /// - Parameter roundTrip: how long an entry of this member takes, which depends on its distance from the leader.
-    func claimMilliseconds(roundTrip: TimeAmount) -> UInt64 {
-        UInt64(Duration(max(Self.shortestClaim, roundTrip * 2)).wholeMilliseconds) << min(losses, Self.maxDoublings)
+    func reservationMilliseconds(roundTrip: TimeAmount) -> UInt64 {
+        UInt64(Duration(max(Self.shortestReservation, roundTrip * 2)).wholeMilliseconds)
+            << min(losses, Self.maxDoublings)
     }
 
     /// Records that its entry at this index has had a conflict.

@@ -2,7 +2,7 @@
 //
 // Most of them need not wait: they read through the pending writes of this loop. A request waits here if proposing it
 // would be useless or unfair: it has just lost a conflict, it needs keys that are still being written, or another
-// member has claimed its keys (Node/KeyClaims.swift). It is then evaluated again.
+// member has reserved its keys (Node/KeyReservations.swift). It is then evaluated again.
 
 import MoonraftKVCodec
 import MoonraftNode
@@ -36,8 +36,8 @@ final class ConflictQueue {
     private var barriers: Set<KeyInterval> = []
     private var roundTrips = (before: TimeAmount.zero, last: TimeAmount.zero)
     private var alarm: (time: NIODeadline, task: Scheduled<Void>)?
-    /// When the last check found the end of the claims that block a request.
-    private var claimsEnd: NIODeadline?
+    /// When the last check found the end of the reservations that block a request.
+    private var reservationsEnd: NIODeadline?
     private lazy var wakeUp: @Sendable () -> Void = {
         let check = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.checkSoon() }
         return { [eventLoop = context.loop.eventLoop] in eventLoop.execute { check.body(()) } }
@@ -50,15 +50,15 @@ final class ConflictQueue {
 
     /// Whether a request must not be proposed yet.
     ///
-    /// - Parameter seniority: only claims of entries before this index hold it back.
+    /// - Parameter seniority: only reservations of entries before this index hold it back.
     func blocks(_ footprint: Footprint, seniority: UInt64) -> Bool {
-        claimsEnd = nil
+        reservationsEnd = nil
         if footprint.settled.contains(where: pending.touches) { return true }
         if barriers.contains(where: { footprint.writes.contains(where: $0.overlaps) }) { return true }
-        claimsEnd = context.status.claims
+        reservationsEnd = context.status.reservations
             .blockedUntil(footprint.writes, by: proposer, seniority: seniority, wakeUp: wakeUp)
             .map { NIODeadline($0) }
-        return claimsEnd != nil
+        return reservationsEnd != nil
     }
 
     /// Calls `resume` once, when nothing blocks the request, or at its deadline. It waits at least until the loop has
@@ -84,7 +84,7 @@ final class ConflictQueue {
     private func keep(_ waiter: Waiter) {
         waiters.append(waiter)
         barriers.formUnion(waiter.footprint.settled)
-        check(at: min(waiter.deadline, claimsEnd ?? .distantFuture))
+        check(at: min(waiter.deadline, reservationsEnd ?? .distantFuture))
     }
 
     private func checkSoon() { if !waiters.isEmpty { check(at: .uptimeNanoseconds(0)) } }

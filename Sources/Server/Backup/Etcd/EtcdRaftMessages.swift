@@ -31,7 +31,7 @@ struct EtcdConfChange {
         case (.removeNode, _): action = .remove
         case (.updateNode, let member?): action = .update(peerURLs: member.peerURLs)
         default:
-            throw SnapshotError("the log of etcd has a change of member \(id) that is malformed")
+            throw SnapshotError("the log of etcd has a change of member \(self.id) that is malformed")
         }
     }
 }

@@ -38,7 +38,7 @@ package struct BackupName: Hashable, Sendable {
     package var text: String {
         """
         moonraft-\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
-        \(writer).db
+        \(writer.hexadecimal).db
         """
     }
 }

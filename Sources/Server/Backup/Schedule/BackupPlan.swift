@@ -1,12 +1,15 @@
 // Decides which member makes a scheduled backup, when, and which old backups are deleted. Pure.
 
+import MoonraftBase
+import MoonraftSettings
+
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {
     /// Empty: this member makes no backups.
     package var directory = ""
-    package var intervalSeconds: Int64 = 3600
+    package var intervalSeconds = NodeConfiguration().backup.interval.wholeSeconds
     /// How many backups of the same data stay in the directory; at least 1.
-    package var keep = 24
+    package var keep = NodeConfiguration().backup.keep
     /// Every member makes backups, not only one.
     package var everyMember = false
 

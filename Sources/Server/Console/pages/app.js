@@ -75,22 +75,23 @@ function showState() {
   setText(state, texts[connection]);
   state.className = `connection ${{ open: "good", lost: "bad", refused: "bad" }[connection] ?? ""}`;
   if (connection === "open" && cluster.figures) showAlerts(problems());
-  else if (refusal) showAlerts([`bad|${refusal}`]);
-  else if (connection === "lost") showAlerts(["bad|This member does not respond. The page shows what was true before."]);
+  else if (refusal) showAlerts([{ level: "bad", text: refusal }]);
+  else if (connection === "lost") showAlerts([{ level: "bad", text: "This member does not respond. The page shows what was true before." }]);
   setText(byID("where"), cluster.members.length ? cluster.name(cluster.own) : "");
   document.title = cluster.members.length ? `${cluster.name(cluster.own)} · Moonraft` : "Moonraft";
 }
 
 function problems() {
   const found = [];
-  if (!cluster.leader) found.push("bad|This member knows no leader. Nobody can write until a majority of the members is connected.");
+  const add = (level, text) => found.push({ level, text });
+  if (!cluster.leader) add("bad", "This member knows no leader. Nobody can write until a majority of the members is connected.");
   for (const alarm of cluster.figures.alarms ?? []) {
     const who = cluster.name(alarm.memberID);
-    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are rejected: see Usage, compact, then disarm the alarm.`);
-    else found.push(`bad|The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
+    if (alarm.alarm === "NOSPACE") add("bad", `The database of ${who} is full. Writes that add data are rejected: see Usage, compact, then disarm the alarm.`);
+    else add("bad", `The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
   }
   const away = cluster.members.filter((member) => member.name && !cluster.reaches(member.ID)).map((member) => member.name);
-  if (away.length) found.push(`warn|${cluster.name(cluster.own)} cannot reach ${away.join(" and ")}.`);
+  if (away.length) add("warn", `${cluster.name(cluster.own)} cannot reach ${away.join(" and ")}.`);
   return found;
 }
 
@@ -98,11 +99,10 @@ let shownAlerts = "";
 
 /** Leaves the region alone if nothing has changed, because screen readers announce every change. */
 function showAlerts(found) {
-  if (found.join() === shownAlerts) return;
-  shownAlerts = found.join();
-  byID("alerts").replaceChildren(
-    ...found.map((line) => element("p", { class: line.slice(0, line.indexOf("|")) }, line.slice(line.indexOf("|") + 1))),
-  );
+  const key = JSON.stringify(found);
+  if (key === shownAlerts) return;
+  shownAlerts = key;
+  byID("alerts").replaceChildren(...found.map(({ level, text }) => element("p", { class: level }, text)));
 }
 
 // MARK: Views

@@ -1,5 +1,5 @@
 // A connection is unauthenticated while the server requires a login and no call on the connection has proved an
-// identity. Such connections get a small share of memory (here) and of time (`TurnBudget`).
+// identity. Such connections get a small share of memory (here) and of time (`QuantumBudget`).
 
 import NIOConcurrencyHelpers
 import NIOCore
@@ -9,7 +9,7 @@ import Synchronization
 package final class ClientShare: @unchecked Sendable {
     // Unchecked: the event loop is the owner of `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
     let loop: ServerLoop
-    /// Time that requests used after a wait. It is charged to the connection's next turn.
+    /// Time that requests used after a wait. It is charged to the connection's next quantum.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
     private let bytes = Mutex(0)

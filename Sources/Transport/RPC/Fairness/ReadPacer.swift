@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Passes the input of a connection on in slices while its turn lasts, and keeps the backlog for later turns. It stops
+/// Passes the input of a connection on in slices while its quantum lasts, and keeps the backlog for later quanta. It stops
 /// reading until the backlog is empty and the client has read its output. So no connection can monopolize the event
 /// loop or accumulate responses, whatever its protocol.
 ///
@@ -15,7 +15,7 @@ final class ReadPacer: ChannelDuplexHandler {
     /// Measures the time that the handlers of one connection take.
     final class Meter {
         let share: ClientShare
-        fileprivate var budget: TurnBudget
+        fileprivate var budget: QuantumBudget
         fileprivate let clock: () -> NIODeadline
         fileprivate private(set) var depth = 0
         private var countedUntil: NIODeadline
@@ -24,7 +24,7 @@ final class ReadPacer: ChannelDuplexHandler {
             self.share = share
             self.clock = clock
             countedUntil = clock()
-            budget = TurnBudget(share.loop.configuration, now: countedUntil)
+            budget = QuantumBudget(share.loop.configuration, now: countedUntil)
         }
 
         @inline(__always)
@@ -38,8 +38,8 @@ final class ReadPacer: ChannelDuplexHandler {
             countedUntil = now
         }
 
-        fileprivate var nextUnauthenticatedTurn: NIODeadline {
-            budget.nextUnauthenticatedTurn(rivals: share.loop.turns.pausing)
+        fileprivate var nextUnauthenticatedQuantum: NIODeadline {
+            budget.nextUnauthenticatedQuantum(rivals: share.loop.runQueue.pausing)
         }
 
         fileprivate func mayContinue(isUnauthenticated: Bool) -> Bool {
@@ -48,8 +48,8 @@ final class ReadPacer: ChannelDuplexHandler {
                 share.owedTime = .zero
             }
             guard budget.isUsedUp(isUnauthenticated: isUnauthenticated) else { return true }
-            guard isUnauthenticated, nextUnauthenticatedTurn <= clock() else { return false }
-            budget.beginTurn(now: clock())
+            guard isUnauthenticated, nextUnauthenticatedQuantum <= clock() else { return false }
+            budget.beginQuantum(now: clock())
             return true
         }
     }
@@ -67,7 +67,7 @@ final class ReadPacer: ChannelDuplexHandler {
     private var reservation: Reservation?
     /// Whether the handlers behind this one have asked for more input.
     private var wantsInput = false
-    /// Whether a turn or the socket will call `advance` again.
+    /// Whether a quantum or the socket will call `advance` again.
     private var isWaiting = false
     /// Set while the end of the input waits behind the backlog. It closes the connection if nobody reads that far.
     private var inputEnd: Scheduled<Void>?
@@ -130,10 +130,10 @@ final class ReadPacer: ChannelDuplexHandler {
 
     private func endRead(_ context: ChannelHandlerContext) {
         // An unauthenticated client's time accumulates over its reads. For other clients, each round of the loop is a
-        // new turn.
+        // new quantum.
         guard !meter.share.isUnauthenticated else { return meter.measure { context.fireChannelReadComplete() } }
         context.fireChannelReadComplete()
-        if meter.depth == 0 { meter.budget.beginTurn(now: loop.now) }
+        if meter.depth == 0 { meter.budget.beginQuantum(now: loop.now) }
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
@@ -148,7 +148,7 @@ final class ReadPacer: ChannelDuplexHandler {
         context.channel.read()
     }
 
-    // MARK: Later turns
+    // MARK: Later quanta
 
     func read(context: ChannelHandlerContext) {
         wantsInput = true
@@ -190,15 +190,17 @@ final class ReadPacer: ChannelDuplexHandler {
             return context.read()
         }
         isWaiting = true
-        guard isUnauthenticated, meter.budget.isUsedUp(isUnauthenticated: true) else { return loop.turns.add(takeTurn) }
-        loop.turns.add(after: meter.nextUnauthenticatedTurn) { [self] in
-            meter.budget.beginTurn(now: meter.clock(), afterPause: true)
-            takeTurn()
+        guard isUnauthenticated, meter.budget.isUsedUp(isUnauthenticated: true) else {
+            return loop.runQueue.add(runQuantum)
+        }
+        loop.runQueue.add(after: meter.nextUnauthenticatedQuantum) { [self] in
+            meter.budget.beginQuantum(now: meter.clock(), afterPause: true)
+            runQuantum()
         }
     }
 
     /// Processes the backlog as the channel processes a readable socket.
-    private func takeTurn() {
+    private func runQuantum() {
         isWaiting = false
         wantsInput = false
         guard let context else { return }

@@ -15,7 +15,7 @@ package class DeadlineEntry {
 
 /// The deadlines of calls. Almost every call ends long before its deadline, so arming and disarming must be cheap.
 ///
-/// This is a hashed wheel with 512 slots of 10 ms. The slot of an entry is its deadline modulo one turn (5.12 s). Turns
+/// This is a hashed wheel with 512 slots of 10 ms. The slot of an entry is its deadline modulo one round (5.12 s). Rounds
 /// before the deadline skip the entry. Deadlines fire at most one slot late. The wheel does not retain entries, so the
 /// owner must disarm an entry before releasing it.
 struct DeadlineWheel {

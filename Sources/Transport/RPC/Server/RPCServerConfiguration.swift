@@ -50,18 +50,18 @@ package struct RPCServerConfiguration: Sendable {
     // MARK: Turns (`ReadPacer`)
 
     /// How long the input of one connection may occupy the loop before it yields.
-    package var turnTime = TimeAmount.milliseconds(2)
+    package var quantum = TimeAmount.milliseconds(2)
     /// The time is checked after this many bytes of input.
     package var sliceBytes = 16 << 10
 
     // MARK: Unauthenticated connections (`ClientShare`)
 
-    /// `turnTime` and `sliceBytes` for unauthenticated clients.
-    package var unauthenticatedTurnTime = TimeAmount.milliseconds(1)
+    /// `quantum` and `sliceBytes` for unauthenticated clients.
+    package var unauthenticatedQuantum = TimeAmount.milliseconds(1)
     package var unauthenticatedSliceBytes = 512
     /// Together, the unauthenticated clients of one loop get about 1/`unauthenticatedTimeDivisor` of its time.
     package var unauthenticatedTimeDivisor = 8
-    /// The longest pause of an unauthenticated client between two turns.
+    /// The longest pause of an unauthenticated client between two quanta.
     package var maxUnauthenticatedPause = TimeAmount.seconds(2)
     /// Memory of one unauthenticated client's requests and responses. The longest request fits, in JSON and as a
     /// message.

@@ -1,7 +1,7 @@
 import NIOCore
 
 extension ServerCall: FlushedConnection {
-    /// Begins a call that does not arrive as gRPC. Its response comes at the end of the loop's turn at the earliest.
+    /// Begins a call that does not arrive as gRPC. Its response comes at the end of the loop's iteration at the earliest.
     ///
     /// - Parameters:
     ///   - metadata: names in lower case, and their values.
@@ -63,7 +63,7 @@ extension ServerCall: FlushedConnection {
 
     package func transportIsWritable() { markCarried() }
 
-    /// Passes the output to the transport at the end of the loop's turn. So a handler may still use its call after it
+    /// Passes the output to the transport at the end of the loop's iteration. So a handler may still use its call after it
     /// has responded, and related responses are written together.
     func markCarried() {
         guard transport != nil, !isMarked else { return }

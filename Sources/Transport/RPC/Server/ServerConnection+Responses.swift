@@ -79,7 +79,7 @@ extension ServerConnection {
             if let stream = ready.popFirst() {
                 if writeNews(stream, &out) { close(stream) }
             } else if sendWindow > 0, let stream = sending.popFirst() {
-                if takeTurn(stream, &out) { close(stream) }
+                if runQuantum(stream, &out) { close(stream) }
             } else {
                 return
             }
@@ -112,20 +112,20 @@ extension ServerConnection {
             peerGuard.sentHeadersOrData()
         }
         if call.output.count > 0, !sending.isEmpty {
-            waitForTurn(call)
+            waitForQuantum(call)
             return false
         }
         return writeBody(call, &out)
     }
 
     /// `ready` is empty, so nothing else is due for this stream.
-    private func takeTurn(_ stream: Int32, _ out: inout ByteBuffer) -> Bool {
+    private func runQuantum(_ stream: Int32, _ out: inout ByteBuffer) -> Bool {
         guard let call = streams[stream] else { return false }
         call.stream.isSending = false
         return writeBody(call, &out)
     }
 
-    private func waitForTurn(_ call: ServerCall) {
+    private func waitForQuantum(_ call: ServerCall) {
         guard !call.stream.isSending, window(of: call) > 0 else { return }
         call.stream.isSending = true
         sending.append(call.stream.id)
@@ -149,7 +149,7 @@ extension ServerConnection {
             }
         }
         if call.output.count > 0 {
-            waitForTurn(call)
+            waitForQuantum(call)
             return false
         }
         guard case .sendTrailers = call.state.drained() else { return false }

@@ -3,7 +3,7 @@ import NIOCore
 /// One HTTP/2 connection, between a socket and its calls.
 ///
 /// It handles frames as soon as they are read. Calls only queue their responses. The connection writes all of them at
-/// once: when the read cycle ends, or else at the end of the loop's turn. The payload of DATA frames goes straight from
+/// once: when the read cycle ends, or else at the end of the loop's iteration. The payload of DATA frames goes straight from
 /// the queue of a call into the outgoing buffer.
 ///
 /// The extensions handle the frames of the connection (`+Control`), requests (`+Requests`), responses (`+Responses`)
@@ -220,7 +220,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
 
     // MARK: Output
 
-    /// Requests a flush at the end of the current read cycle or turn of the loop.
+    /// Requests a flush at the end of the current read cycle or iteration of the loop.
     @inline(__always)
     func wantFlush() {
         if isReading || isFlushing || isMarked { return }

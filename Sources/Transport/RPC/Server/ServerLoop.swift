@@ -1,7 +1,7 @@
 import NIOCore
 
 /// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
-/// each turn, when connections write their output.
+/// each iteration, when connections write their output.
 ///
 /// Unchecked: `eventLoop` is the owner. Other threads hold a reference to send work there.
 package final class ServerLoop: @unchecked Sendable {
@@ -42,7 +42,7 @@ package final class ServerLoop: @unchecked Sendable {
     var metadataBytes = 0
 
     let unauthenticatedMemory: UnauthenticatedMemory
-    let turns: TurnQueue
+    let runQueue: RunQueue
 
     private var wheel: DeadlineWheel
     private var scheduledSweep: (at: NIODeadline, task: Scheduled<Void>)?
@@ -52,7 +52,7 @@ package final class ServerLoop: @unchecked Sendable {
     private var dirty: [any FlushedConnection] = []
     private var endScheduled = false
     private var batchDepth = 0
-    /// Called once at the end of a batch or turn in which ``gathered()`` was called. Released with the services.
+    /// Called once at the end of a batch or iteration in which ``gathered()`` was called. Released with the services.
     package var turnEnded: (() -> Void)?
     private var hasGathered = false
     private var connections: [ObjectIdentifier: any SweptConnection] = [:]
@@ -63,7 +63,7 @@ package final class ServerLoop: @unchecked Sendable {
         unauthenticatedMemory: UnauthenticatedMemory = UnauthenticatedMemory()
     ) {
         self.unauthenticatedMemory = unauthenticatedMemory
-        turns = TurnQueue(eventLoop)
+        runQueue = RunQueue(eventLoop)
         self.eventLoop = eventLoop
         self.index = index
         self.configuration = configuration
@@ -107,7 +107,7 @@ package final class ServerLoop: @unchecked Sendable {
         batchDepth += 1
         body()
         batchDepth -= 1
-        if batchDepth == 0 { endTurn() }
+        if batchDepth == 0 { endIteration() }
     }
 
     /// Requests a call of ``turnEnded``.
@@ -118,7 +118,7 @@ package final class ServerLoop: @unchecked Sendable {
         scheduleEnd()
     }
 
-    /// Requests a flush of a connection at the end of the turn.
+    /// Requests a flush of a connection at the end of the loop's iteration.
     func markDirty(_ connection: any FlushedConnection) {
         assertOwner()
         dirty.append(connection)
@@ -130,12 +130,12 @@ package final class ServerLoop: @unchecked Sendable {
         endScheduled = true
         eventLoop.execute { [self] in
             endScheduled = false
-            endTurn()
+            endIteration()
         }
     }
 
     /// Clients wait for the responses, so these go out first.
-    private func endTurn() {
+    private func endIteration() {
         flushDirty()
         if hasGathered {
             hasGathered = false
@@ -274,7 +274,7 @@ package final class ServerLoop: @unchecked Sendable {
     }
 }
 
-/// A connection that collects its output until the turn of its loop ends.
+/// A connection that collects its output until the iteration of its loop ends.
 protocol FlushedConnection: AnyObject {
     func flushMarked()
 }

@@ -3,13 +3,13 @@ import MoonraftPluginSinks
 
 /// Starts the plugins of a set as a dry run, alongside those in use. Loading a set does not open its sinks, and a set
 /// that cannot open them must not take effect.
-package enum PluginTrial {
+package enum StartCheck {
     /// - Throws: why the plugins would not start.
     package static func run(
         own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings?,
         log: @escaping @Sendable (PluginLogEntry) -> Void = { _ in }
     ) throws(PluginError) {
-        let sinks = TrialSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
+        let sinks = ProbeSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
         var environment = environment
         environment.log = log
         environment.openSink = { [checkReceiver = environment.checkReceiver] options throws(SinkError) in

@@ -2,9 +2,9 @@ import Moonraft
 import MoonraftWire
 
 /// What `lock` and `elect` have in common.
-enum Turn {
-    /// Waits in a queue until it is this process's turn or a signal arrives, and then runs `body`.
-    static func take<Output: Sendable>(
+enum QueuedLock {
+    /// Waits in a queue until this process is the first or a signal arrives, and then runs `body`.
+    static func acquire<Output: Sendable>(
         _ name: Key, value: Value = "", ttl: Int64, _ session: Session,
         _ body: @escaping @Sendable (Lock) async throws -> Output
     ) async throws(CommandError) -> Output {
@@ -16,7 +16,7 @@ enum Turn {
         do {
             return try await supervise { [queue] in
                 // As in etcdctl.
-                try await queue.withTurn(ttl: .seconds(ttl > 0 ? ttl : 60)) { lock in
+                try await queue.withFirstPlace(ttl: .seconds(ttl > 0 ? ttl : 60)) { lock in
                     entered.resolve(())
                     return try await body(lock)
                 }
@@ -31,7 +31,7 @@ enum Turn {
         }
     }
 
-    /// Prints the key of the turn, and keeps the turn until a signal arrives.
+    /// Prints the key of the lock, and keeps the lock until a signal arrives.
     static func hold(_ lock: Lock, _ session: Session) async throws {
         let response: Etcdserverpb_RangeResponse = try await session.call(
             .range, Etcdserverpb_RangeRequest.with { $0.key = lock.key.bytes })

@@ -8,7 +8,9 @@ extension TLSContext {
     ///
     /// - Parameter host: the name or address that the client connects to.
     /// - Returns: nil if it succeeds. Otherwise the side that has ended it, and why.
-    package static func trial(client: TLSContext, server: TLSContext, host: String) -> (side: Side, reason: String)? {
+    package static func checkHandshake(client: TLSContext, server: TLSContext, host: String) -> (
+        side: Side, reason: String
+    )? {
         guard let dialer = TLSSession(client, host: host), let acceptor = TLSSession(server) else {
             return (.client, "out of memory")
         }

@@ -1,25 +1,25 @@
-// Lets the members take turns at keys that their scripts read and write all the time.
+// Lets the members alternate at keys that their scripts read and write all the time.
 //
 // The leader learns of each commit first, so its scripts would win every conflict, and the clients of a follower would
-// wait until their deadline. Therefore an entry that loses a conflict claims the keys that it has read. All members see
+// wait until their deadline. Therefore an entry that loses a conflict reserves the keys that it has read. All members see
 // the same losses in the same order. Each holds back its younger writes to these keys until the loser's retry has been
-// applied, or until the claim expires.
+// applied, or until the reservation expires.
 //
-// Claims are advice. They are not replicated, and a write that ignores them is still correct.
+// Reservations are advice. They are not replicated, and a write that ignores them is still correct.
 
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftStateMachine
 import Synchronization
 
-/// The claims as a value.
-package struct ClaimTable: Sendable {
-    /// Further claims are ignored.
-    static let maxClaims = 256
-    /// No claim lasts longer, including its wait for earlier claims.
+/// The reservations as a value.
+package struct ReservationTable: Sendable {
+    /// Further reservations are ignored.
+    static let maxReservations = 256
+    /// No reservation lasts longer, including its wait for earlier reservations.
     static let maxDuration = Duration.seconds(2)
 
-    private struct Claim {
+    private struct Reservation {
         let proposer: UInt64
         let keys: KeyInterval
         /// The index of the entry that lost first.
@@ -28,51 +28,52 @@ package struct ClaimTable: Sendable {
     }
 
     /// Oldest first.
-    private var claims: [Claim] = []
+    private var reservations: [Reservation] = []
 
     package init() {}
 
-    /// - Returns: whether a claim has been released.
+    /// - Returns: whether a reservation has been released.
     package mutating func note(_ contention: Contention, index: UInt64, now: Instant) -> Bool {
-        claims.removeAll { $0.expiry <= now }
+        reservations.removeAll { $0.expiry <= now }
         guard contention.isLost else {
-            let before = claims.count
-            claims.removeAll {
+            let before = reservations.count
+            reservations.removeAll {
                 $0.proposer == contention.proposer && contention.ranges.contains(where: $0.keys.overlaps)
             }
-            return claims.count < before
+            return reservations.count < before
         }
         for keys in contention.ranges {
-            let known = claims.firstIndex { $0.proposer == contention.proposer && $0.keys == keys }
-            let seniority = known.map { claims[$0].index } ?? index
+            let known = reservations.firstIndex { $0.proposer == contention.proposer && $0.keys == keys }
+            let seniority = known.map { reservations[$0].index } ?? index
             let start = blockedUntil([keys], by: contention.proposer, seniority: seniority, now: now) ?? now
-            let duration = Duration.milliseconds(Int64(clamping: contention.claimMilliseconds))
+            let duration = Duration.milliseconds(Int64(clamping: contention.reservationMilliseconds))
             let expiry = min(start + duration, now + Self.maxDuration)
             if let known {
-                claims[known].expiry = max(claims[known].expiry, expiry)
-            } else if claims.count < Self.maxClaims {
-                claims.append(Claim(proposer: contention.proposer, keys: keys, index: index, expiry: expiry))
+                reservations[known].expiry = max(reservations[known].expiry, expiry)
+            } else if reservations.count < Self.maxReservations {
+                reservations.append(
+                    Reservation(proposer: contention.proposer, keys: keys, index: index, expiry: expiry))
             }
         }
         return false
     }
 
-    /// When the last claim expires that holds back these writes; nil if they may be proposed.
+    /// When the last reservation expires that holds back these writes; nil if they may be proposed.
     ///
-    /// - Parameter seniority: only claims of earlier entries count. So the oldest request never waits.
+    /// - Parameter seniority: only reservations of earlier entries count. So the oldest request never waits.
     package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: Instant) -> Instant?
     {
-        claims.lazy.filter {
+        reservations.lazy.filter {
             $0.proposer != proposer && $0.index < seniority && $0.expiry > now
                 && writes.contains(where: $0.keys.overlaps)
         }.map(\.expiry).max()
     }
 }
 
-/// The claims that this member has seen. The replica's turns write them, and event loops read them.
-package final class KeyClaims: Sendable {
+/// The reservations that this member has seen. The replica's turns write them, and event loops read them.
+package final class KeyReservations: Sendable {
     private struct State {
-        var table = ClaimTable()
+        var table = ReservationTable()
         /// By proposer.
         var wakeUps: [UInt64: @Sendable () -> Void] = [:]
     }
@@ -88,9 +89,9 @@ package final class KeyClaims: Sendable {
         for wakeUp in wakeUps.values { wakeUp() }
     }
 
-    /// See ``ClaimTable/blockedUntil(_:by:seniority:now:)``.
+    /// See ``ReservationTable/blockedUntil(_:by:seniority:now:)``.
     ///
-    /// - Parameter wakeUp: if the writes are held back, it is called once, on any thread, when a claim is released.
+    /// - Parameter wakeUp: if the writes are held back, it is called once, on any thread, when a reservation is released.
     package func blockedUntil(
         _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, wakeUp: @escaping @Sendable () -> Void
     ) -> Instant? {

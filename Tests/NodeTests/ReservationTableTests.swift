@@ -7,12 +7,13 @@ import Testing
 
 @testable import MoonraftNode
 
-@Suite struct ClaimTableTests {
-    private var table = ClaimTable()
+@Suite struct ReservationTableTests {
+    private var table = ReservationTable()
     private let key = [KeyInterval([1])]
 
     private mutating func note(_ proposer: UInt64, isLost: Bool = true, at index: UInt64, milliseconds: UInt64 = 10) {
-        let contention = Contention(proposer: proposer, isLost: isLost, ranges: key, claimMilliseconds: milliseconds)
+        let contention = Contention(
+            proposer: proposer, isLost: isLost, ranges: key, reservationMilliseconds: milliseconds)
         _ = table.note(contention, index: index, now: .distantPast)
     }
 
@@ -28,10 +29,10 @@ import Testing
         #expect(table.blockedUntil(key, by: 2, seniority: 13, now: .distantPast) != nil)
     }
 
-    @Test mutating func aClaimExpiresWhateverItsEntrySays() {
+    @Test mutating func aReservationExpiresWhateverItsEntrySays() {
         note(2, at: 10, milliseconds: .max)
         #expect(
             table.blockedUntil(
-                key, by: 1, seniority: 11, now: .distantPast + ClaimTable.maxDuration) == nil)
+                key, by: 1, seniority: 11, now: .distantPast + ReservationTable.maxDuration) == nil)
     }
 }

@@ -1,9 +1,9 @@
 import NIOCore
 
-/// The connections of one event loop that have input left after their turn. They continue one at a time, in order.
+/// The connections of one event loop that have input left after their quantum. They continue one at a time, in order.
 /// Each connection waits here at most twice. Only the event loop may use it.
-final class TurnQueue {
-    /// SwiftNIO polls its sockets only when no task is due. This gap between two turns lets it do so.
+final class RunQueue {
+    /// SwiftNIO polls its sockets only when no task is due. This gap between two quanta lets it do so.
     private static let gap = TimeAmount.microseconds(100)
 
     /// Unauthenticated clients that wait for the end of their pause.
@@ -14,23 +14,23 @@ final class TurnQueue {
 
     init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    func add(_ turn: @escaping () -> Void) {
-        waiting.append(turn)
+    func add(_ quantum: @escaping () -> Void) {
+        waiting.append(quantum)
         schedule()
     }
 
-    func add(after pauseEnd: NIODeadline, _ turn: @escaping () -> Void) {
+    func add(after pauseEnd: NIODeadline, _ quantum: @escaping () -> Void) {
         pausing += 1
         eventLoop.assumeIsolated().scheduleTask(deadline: pauseEnd) { [self] in
             pausing -= 1
-            add(turn)
+            add(quantum)
         }
     }
 
     private func schedule() {
         guard !isScheduled, !waiting.isEmpty else { return }
         isScheduled = true
-        // The gap begins after the tasks that the last turn has scheduled.
+        // The gap begins after the tasks that the last quantum has scheduled.
         eventLoop.assumeIsolated().execute { [self] in
             eventLoop.assumeIsolated().scheduleTask(in: Self.gap) { [self] in
                 waiting.removeFirst()()

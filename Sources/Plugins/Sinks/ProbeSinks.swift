@@ -4,7 +4,7 @@ import Synchronization
 
 /// Sinks that write nothing. They only check whether the sinks of a set could be opened together, while another set may
 /// still write to them.
-package final class TrialSinks: Sendable {
+package final class ProbeSinks: Sendable {
     private let directory: String?
     private let paths = Mutex([String]())
 
