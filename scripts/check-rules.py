@@ -102,7 +102,19 @@ def check_words(path, text):
             yield line_of(match), "compare an `ErrorReason`, not the message of an error"
 
 
+def unused_settings():
+    """A setting that only its own table mentions is accepted, and then ignored."""
+    declared = ROOT / "Sources/Server/Settings/NodeConfiguration.swift"
+    readers = [path for directory in ("Programs/moonraft", "Server/Settings") for path in (ROOT / "Sources" / directory).rglob("*.swift")
+               if not path.name.startswith("Setting+")]
+    used = set(re.findall(r"(?<!var )\b\w+", "".join(re.sub(r"//.*", "", path.read_text()) for path in readers)))
+    for match in re.finditer(r"package var (\w+)", declared.read_text()):
+        if match[1] not in used:
+            yield declared, line_of(match), "nothing reads the setting " + match[1]
+
+
 def faults():
+    yield from unused_settings()
     for path in sorted((ROOT / "Sources").rglob("*.swift")):
         if path.name.endswith(".pb.swift"):
             continue

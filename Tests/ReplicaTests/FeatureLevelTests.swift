@@ -59,6 +59,15 @@ import Testing
         #expect(cluster.handshakes.rejection == nil)
     }
 
+    @Test func aMemberThatWasTakenBackTooLateMakesUpForTheEntriesThatItSkipped() throws {
+        let entries = [Command.raiseFeatureLevel(to: .version06), [], Command.beginHistory(id: 7, time: 1)]
+        let machine = try cluster.replica(2).machine
+        #expect(machine.featureLevel == .version05 && machine.history.isPending)
+
+        machine.applyCommandsSkippedByRelease05(entries)
+        #expect(machine.featureLevel == .version06 && machine.history.id == 7)
+    }
+
     @Test func anEntryWithTheLevelOfALaterReleaseIsNotIgnored() throws {
         let entry = Command.encode(kind: .raiseFeatureLevel, origin: .core, body: [8, 200, 1])
         let machine = try cluster.replica(1).machine

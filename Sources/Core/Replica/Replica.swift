@@ -62,14 +62,14 @@ package final class Replica {
     /// The last reported lag of the followers.
     var reportedLag: [FollowerLag] = []
 
-    // Time of the host's clock.
+    // Times on the host's clock.
     var nextTick: Instant
     /// When the last tick was counted.
     var lastTick: Instant
     /// Whether a tick has passed since the invariants were checked.
     var isCheckDue = false
     var leaseClock: LeaseClock
-    /// When leases need attention next; `.max` when nothing is planned.
+    /// When leases need attention next; `.distantFuture` when nothing is planned.
     var leaseWake = Instant.distantFuture
 
     // Leadership.

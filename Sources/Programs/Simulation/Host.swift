@@ -82,7 +82,7 @@ extension Simulation {
         Member(
             id: member.id, name: pod(of: member)?.entry.name ?? "m\(member.address)",
             peerURLs: [url(of: member.address)],
-            clientURLs: ["http://c\(member.id)"])
+            clientURLs: ["http://c\(member.id.rawValue)"])
     }
 
     private var storeConfiguration: MVCCConfiguration {

@@ -163,7 +163,7 @@ package final class Simulation {
 
     static func describe(_ id: MemberID, isLearner: Bool = false) -> Member {
         Member(
-            id: id, name: "", peerURLs: ["http://m\(id)"], clientURLs: [], isLearner: isLearner)
+            id: id, name: "", peerURLs: ["http://m\(id.rawValue)"], clientURLs: [], isLearner: isLearner)
     }
 
     func member(_ id: MemberID) -> SimulatedMember? { members.first { $0.id == id } }

@@ -17,7 +17,7 @@ import Synchronization
 
 final class WaitingMember: Sendable {
     /// Between two rounds.
-    private static let pauses = Backoff(first: .milliseconds(100), max: .milliseconds(400))
+    private static let pauses = Backoff(first: .milliseconds(100), max: .milliseconds(900))
     /// How often the log repeats why this process waits.
     private static let reminderInterval = Duration.seconds(30)
 

@@ -35,7 +35,7 @@ package struct APIOptions: Sendable {
     /// The maximum number of bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further
     /// writes are rejected.
     package var maxWaitingWriteBytes = 256 << 20
-    /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
+    /// Unary requests slower than this are logged; `.never` turns the log off (`log.slow-request`).
     package var slowRequestTime = NodeConfiguration().log.slowRequest
     /// Whether `/metrics` has `grpc_server_handling_seconds` (`metrics.level`).
     package var servesCallDurations = false

@@ -84,8 +84,8 @@ package final class Mailbox<Item: Sendable>: Sendable {
 
     package var isEmpty: Bool { count.load(ordering: .acquiring) == 0 }
 
-    /// Moves everything queued into `batch`, waiting at most until `deadline` (monotonic
-    /// nanoseconds) for the first item. Only the consumer calls this.
+    /// Moves everything queued into `batch`, waiting at most until `deadline` for the first item.
+    /// Only the consumer calls this.
     package func take(into batch: inout [Item], deadline: Instant) {
         wait(until: deadline)
         takeAll(into: &batch)
@@ -101,13 +101,13 @@ package final class Mailbox<Item: Sendable>: Sendable {
         }
     }
 
-    /// Waits at most until `deadline` (monotonic nanoseconds) for an item or `wakeConsumer`. Only the consumer
+    /// Waits at most until `deadline` for an item or `wakeConsumer`. Only the consumer
     /// calls this.
     package func wait(until deadline: Instant) {
         if isEmpty { wait(until: deadline, as: Self.asleep) }
     }
 
-    /// Waits until `deadline` (monotonic nanoseconds) while items that are not urgent accumulate. An urgent item
+    /// Waits until `deadline` while items that are not urgent accumulate. An urgent item
     /// ends the wait at once. Only the consumer calls this.
     package func nap(until deadline: Instant) { wait(until: deadline, as: Self.napping) }
 

@@ -36,9 +36,9 @@ package struct NodeOptions: Sendable {
     package var savedIndexRecords = 500_000
     /// Every record is verified once in this time; nil for a constant low rate (`corrupt-check-time`).
     package var scrubInterval: Duration?
-    /// Syncs and commits longer than this are reported; `.max` means never (`log.slow-disk`).
+    /// Syncs and commits longer than this are reported; `.never` turns that off (`log.slow-disk`).
     package var slowDiskTime = NodeConfiguration().log.slowDisk
-    /// Applying a batch for longer than this is reported; `.max` means never (`log.slow-apply`).
+    /// Applying a batch for longer than this is reported; `.never` turns that off (`log.slow-apply`).
     package var slowApplyTime = NodeConfiguration().log.slowApply
     package var maxEntryBytes = 16 << 20
     /// How long a session that makes no requests lasts (etcd's `auth-token-ttl`).

@@ -36,7 +36,7 @@ final class Scrubber: Sendable {
     private static let bytesPerSecond: UInt64 = 4 << 20
     /// The shortest time from one pass to the next, unless `corrupt-check-time` is set.
     private static let defaultInterval = Duration.seconds(10)
-    /// The wait before a conversion is requested again, for example after a failure on a full disk, doubles up to this.
+    /// The waits before a conversion is requested again, for example after a failure on a full disk.
     private static let conversionWaits = Backoff(first: .seconds(2), max: .seconds(300))
 
     private let backend: BackendThread

@@ -216,7 +216,7 @@ def test_a_number_within_limits(cluster):
         for port in (1, 65535):
             put(host="db", port=port)
         for port in (-1, 0, 65536):
-            assert failure(put, host="db", port=port)[1] == "plugin services: port must be from 1 to 65535"
+            assert re.match("plugin services: /port must be at (least 1|most 65535) ", failure(put, host="db", port=port)[1])
         assert re.match("plugin services: .*port", failure(put, host="db", port="80")[1])
         assert re.match("plugin services: .*host", failure(put, port=80)[1])
         assert re.match("plugin services: .*JSON", failure(member.client.put, b"/services/db", b"db:80")[1])

@@ -115,6 +115,8 @@ package struct Recovered {
             tornTail = opened.tornTail
             logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
+            machine.applyCommandsSkippedByRelease05(
+                kept.entries.lazy.filter { $0.index <= applied && $0.kind == .normal }.map(\.data))
             if wal.snapshot.index > applied {
                 isStateLost = try !Self.catchUp(
                     machine, with: wal.snapshot, host: host, options: options, mayRepair: membership != nil)

@@ -36,7 +36,7 @@ struct DatabaseHealth {
     }
 
     mutating func beginRepair(now: Instant) {
-        precondition(repair == nil, "a second repair begins at \(now)")
+        precondition(repair == nil, "a second repair begins at \(now.uptime)")
         repair = Repair(since: now)
     }
 

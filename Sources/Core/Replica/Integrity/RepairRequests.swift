@@ -5,7 +5,7 @@ import MoonraftRaftCore
 struct RepairRequests {
     /// The members that have asked, and when they last did.
     private var halted: [(id: MemberID, at: Instant)] = []
-    /// The members that got a snapshot, and when each may get the next one; `.max` during the transfer.
+    /// The members that got a snapshot, and when each may get the next one; `.distantFuture` during the transfer.
     private var nextSnapshot: [MemberID: Instant] = [:]
 
     var isTransferring: Bool { nextSnapshot.values.contains(.distantFuture) }

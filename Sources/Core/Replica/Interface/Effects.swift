@@ -124,7 +124,6 @@ package struct FollowerLag: Equatable, Sendable {
     package var member: MemberID
     /// Entries that the leader does not know the member to hold.
     package var entries: UInt64
-    /// When the first missing entry was appended to the leader's log of the host's clock; nil when
-    /// none is missing.
+    /// When the first missing entry was appended to the leader's log; nil when none is missing.
     package var since: Instant?
 }

@@ -1,8 +1,7 @@
 // Log events for the operator, as values.
 //
 // The replica returns log events among its effects. The disk threads, the transport and the API report theirs directly.
-// `LogEventLine` turns them into log lines (Node/LogEvents/LogEventLine.swift), and metrics may count them. Durations
-// are in nanoseconds.
+// `LogEventLine` turns them into log lines (Node/LogEvents/LogEventLine.swift), and metrics may count them.
 
 import MoonraftBase
 import MoonraftRaftCore

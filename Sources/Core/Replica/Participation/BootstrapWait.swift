@@ -11,7 +11,7 @@ import MoonraftRaftCore
 struct BootstrapWait {
     enum Step: Equatable {
         case wait
-        /// Tell the operator why this member waits. The limit is in nanoseconds; 0 for none.
+        /// Tell the operator why this member waits. A limit of zero means none.
         case report(limit: Duration)
         /// Take part without the awaited members.
         case giveUp(after: Duration)
@@ -61,7 +61,7 @@ struct BootstrapWait {
         return .report(limit: limit)
     }
 
-    /// In nanoseconds; 0 for no limit.
+    /// Zero for no limit.
     private var limit: Duration {
         let configured = configuration.bootstrapWait
         guard hasMetCluster else { return stranger == nil ? configured : .zero }

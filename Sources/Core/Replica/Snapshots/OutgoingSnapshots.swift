@@ -10,7 +10,7 @@ struct OutgoingSnapshots {
     private var throttle = SnapshotThrottle()
     /// The pace that the host knows.
     private var pace = SnapshotPace()
-    /// The shortest and the longest wait before a failed transfer is repeated.
+    /// The waits before a failed transfer is repeated.
     private let retryBackoff: Backoff
 
     init(_ configuration: ReplicaConfiguration) {

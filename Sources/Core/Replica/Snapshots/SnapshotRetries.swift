@@ -9,7 +9,7 @@ import MoonraftRaftCore
 struct SnapshotRetries {
     private struct Failed {
         let peer: MemberID
-        /// Failures in a row.
+        /// The waits after failures in a row.
         var backoff: Backoff
         /// Nil once Raft has been notified.
         var retryAt: Instant?
@@ -19,8 +19,7 @@ struct SnapshotRetries {
 
     private var failed: [Failed] = []
 
-    /// Records a failure. The wait starts at `first` nanoseconds and doubles with each failure in a row, up to
-    /// `longest`.
+    /// Records a failure. The waits after failures in a row follow `backoff`.
     ///
     /// - Parameter reusedBytes: set for an interrupted transfer. While it grows, the transfers make progress, and the
     ///   next one is due at once.

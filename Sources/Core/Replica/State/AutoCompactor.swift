@@ -6,7 +6,7 @@ import MoonraftBase
 /// How the operator wants history to be compacted.
 package enum AutoCompaction: Sendable, Equatable {
     case off
-    /// Keep the history of this many milliseconds.
+    /// Keep the history of this length of time.
     case periodic(Duration)
     /// Keep this many revisions.
     case revision(retention: Int64)
@@ -26,7 +26,6 @@ package struct AutoCompactor {
     private static let revisionInterval = Duration.seconds(5 * 60)
     private static let maxInterval = Duration.seconds(60 * 60)
 
-    /// - Parameter now: monotonic milliseconds.
     package init(_ mode: AutoCompaction, now: Instant) {
         self.mode = mode
         switch mode {

@@ -22,7 +22,7 @@ struct CommitPacer {
         if measured == nil { measured = (index, now) }
     }
 
-    /// Whether a recent commit took less than `limit` nanoseconds.
+    /// Whether a recent commit took less than `limit`.
     mutating func isQuick(commit: LogIndex, limit: Duration, now: Instant) -> Bool {
         if let (index, since) = measured, commit >= index {
             if now - since < limit { quickUntil = now + Self.memory }

@@ -21,7 +21,7 @@ package struct QuotaCompaction: Sendable, Equatable {
 /// Decides whether to compact. Pure, like `AutoCompactor`.
 package struct QuotaCompactor {
     private let mode: QuotaCompaction
-    /// The earliest time of the next compaction, in monotonic milliseconds. It takes some seconds until a
+    /// The earliest time of the next compaction. It takes some seconds until a
     /// compaction shows in the used space.
     private var next = Instant.distantPast
     private static let pause = Duration.seconds(10)
@@ -31,7 +31,6 @@ package struct QuotaCompactor {
     /// The revision to compact to now; nil when no compaction is due.
     ///
     /// - Parameters:
-    ///   - now: monotonic milliseconds.
     ///   - usedBytes: how much of the quota is in use.
     ///   - quotaBytes: the quota; nil when there is none.
     package mutating func tick(

@@ -4,7 +4,7 @@ import DequeModule
 import MoonraftBase
 import MoonraftRaftCore
 
-/// A command and its time of arrival in nanoseconds.
+/// A command and its time of arrival.
 package struct QueuedProposal: Sendable {
     package var proposal: Proposal
     package var since: Instant

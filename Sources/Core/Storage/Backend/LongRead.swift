@@ -145,8 +145,6 @@ extension Backend {
 
     /// Ends the long reads that are over a limit. The writer's thread calls this after each commit, and regularly
     /// while there is none.
-    ///
-    /// - Parameter now: monotonic, in nanoseconds.
     package func enforceReadLimits(now: Instant) -> [LongRead.Overrun] {
         longReads.all.compactMap { $0.enforceLimits(now: now) }
     }

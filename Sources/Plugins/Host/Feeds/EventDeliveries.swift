@@ -137,8 +137,7 @@ final class EventDeliveries {
         droppedEvents += UInt64(surplus + delivery.droppedEvents)
     }
 
-    /// The time of the next delivery, in monotonic nanoseconds; `.max` if all feeds are up to date or wait for their
-    /// sinks.
+    /// The time of the next delivery; `.distantFuture` if all feeds are up to date or wait for their sinks.
     var due: Instant { feeds.lazy.filter { self.canDeliver($0) }.map(\.pace.retryAt).min() ?? .distantFuture }
 
     private func canDeliver(_ feed: ChangeFeed) -> Bool {

@@ -1,12 +1,5 @@
 import MoonraftTOML
 
-/// Whether the binding's decisions take effect.
-package enum PluginMode: String, CaseIterable, Sendable {
-    case enforce, warn, audit, off
-    /// The binding runs alongside another one, and its decisions are only compared (``PluginBinding/shadowOf``).
-    case shadow
-}
-
 /// One `[[plugin]]` table: the package, the requests it applies to, and its configuration.
 package struct PluginBinding: Sendable {
     package let id: String

@@ -40,7 +40,7 @@ package struct FeedPacer: Sendable, Equatable {
 
     /// The maximum number of events in the next batch.
     package private(set) var events = firstEvents
-    /// Monotonic nanoseconds; 0: at once.
+    /// When to deliver again; `.distantPast`: at once.
     package private(set) var retryAt: Instant = .distantPast
     /// Why the last call did not accept its events, or nil.
     package private(set) var problem: String?

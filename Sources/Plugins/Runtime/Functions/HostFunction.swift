@@ -30,51 +30,6 @@ package enum HostFunction: Int32, CaseIterable {
     // Only in the driver VM of a test file.
     case test, testCall
 
-    package struct Parameter: Sendable {
-        package let name: String
-        package let type: String
-        init(_ name: String, _ type: String) {
-            self.name = name
-            self.type = type
-        }
-    }
-
-    package struct Definition: Sendable {
-        /// "" for a global, ":kind" for a method of a handle.
-        package let module: String
-        package let name: String
-        package let phases: HookSet
-        package var capability: PluginCapability?
-        /// Implemented in CLua.
-        var isNative = false
-        package var isDriver = false
-        package let parameters: [Parameter]
-        package let returns: [String]
-        package let summary: String
-
-        package init(
-            _ module: String, _ name: String, _ phases: HookSet, _ parameters: [Parameter], returns: [String] = [],
-            needs capability: PluginCapability? = nil, native: Bool = false, driver: Bool = false, _ summary: String
-        ) {
-            self.module = module
-            self.name = name
-            self.phases = phases
-            self.parameters = parameters
-            self.returns = returns
-            self.capability = capability
-            isNative = native
-            isDriver = driver
-            self.summary = summary
-        }
-
-        /// The hooks in which scripts may call it, for the documentation.
-        package var places: String {
-            if phases == .everything { return "everywhere" }
-            if phases == .running { return "everywhere but at file scope" }
-            return "in " + phases.hooks.map(\.name).joined(separator: ", ")
-        }
-    }
-
     /// Whether a hook with access to the store must wait here for a read index: at its first read, or at an earlier
     /// side effect that would be repeated if the hook ran again.
     var waitsForReadIndex: Bool {
@@ -92,5 +47,372 @@ package enum HostFunction: Int32, CaseIterable {
         case .logDebug, .logInfo, .logWarn, .logError: true
         default: false
         }
+    }
+}
+
+extension HostFunction {
+    private static let putParameters: [Parameter] = [
+        .init("key", "string"), .init("value", "string|integer"), .init("options?", "{lease?: integer, ttl?: integer}"),
+    ]
+
+    package var definition: Definition {
+        switch self {
+        case .logDebug: Self.log("debug")
+        case .logInfo: Self.log("info")
+        case .logWarn: Self.log("warn")
+        case .logError: Self.log("error")
+        case .hookSkip:
+            Definition(
+                "hook", "skip", [.initialize], [.init("name", "\"authz\"|\"admit_mutate\"|\"admit_validate\"")],
+                "The hook has nothing to do with this configuration, and is not called while the set is loaded.")
+        case .hookPure:
+            Definition(
+                "hook", "pure", [.initialize], [.init("name", "\"authz\"|\"admit_validate\"")],
+                "The hook depends on its arguments and the configuration alone, so the node may cache its decisions."
+            )
+        case .hookRecords:
+            Definition(
+                "hook", "records", [.audit], [.init("rec", "moonraft.rec")], returns: ["boolean", "string?"],
+                "Writes the record with every writer of `sink:records`, and counts it; true, or false and the reason.")
+        case .hookChanges:
+            Definition(
+                "hook", "changes", [.onEvent], [.init("batch", "moonraft.event[]")],
+                "Replaces `on_event`: sends each change to every sink for which `sink:changes` was called.")
+        case .jsonEncode:
+            Definition(
+                "json", "encode", .everything,
+                [.init("value", "any"), .init("options?", "{invalid: \"error\"|\"replace\"}")],
+                returns: ["string"], native: true, "JSON text with sorted keys.")
+        case .jsonDecode:
+            Definition(
+                "json", "decode", .everything, [.init("text", "string")], returns: ["any", "string?"], native: true,
+                "The value, or nil and why the text is not JSON.")
+        case .jsonArray:
+            Definition(
+                "json", "array", .everything, [.init("t?", "table")], returns: ["table"], native: true,
+                "Marks a table as a JSON array.")
+        case .jsonIsArray:
+            Definition(
+                "json", "is_array", .everything, [.init("value", "any")], returns: ["boolean"], native: true,
+                "Whether a table is a JSON array.")
+        case .jsonShape:
+            Definition(
+                "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
+                returns: ["fun(text: string): string?"], native: true,
+                "Deprecated: use JSON Schema. A function that returns the error in a JSON document, or nil; path of a field = its type."
+            )
+        case .jsonSchema:
+            Definition(
+                "json", "schema", .everything,
+                [
+                    .init("schema", "string|table|boolean"),
+                    .init("options?", "{decoded: boolean?, schemas: table<string, string|table|boolean>?}"),
+                ],
+                returns: ["(fun(document: any): string?)?", "string?"], native: true,
+                "A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema."
+            )
+        case .jsonSet:
+            Definition(
+                "json", "set", .everything,
+                [.init("text", "string"), .init("path", "string|(string|integer)[]"), .init("value?", "any")],
+                returns: ["string?", "string?"], native: true,
+                "The JSON text with one field changed, or removed without a value. Every other byte stays.")
+        case .regexCompile: LibraryDefinitions.regexCompile
+        case .regexTest: LibraryDefinitions.regexTest
+        case .regexMatch: LibraryDefinitions.regexMatch
+        case .compiledTest: LibraryDefinitions.compiledTest
+        case .compiledMatch: LibraryDefinitions.compiledMatch
+        case .compiledFind: LibraryDefinitions.compiledFind
+        case .compiledReplace: LibraryDefinitions.compiledReplace
+        case .yamlDecode: LibraryDefinitions.yamlDecode
+        case .yamlDecodeAll: LibraryDefinitions.yamlDecodeAll
+        case .yamlEncode: LibraryDefinitions.yamlEncode
+        case .protobufDecode: LibraryDefinitions.protobufDecode
+        case .protobufGet: LibraryDefinitions.protobufGet
+        case .protobufList: LibraryDefinitions.protobufList
+        case .kubernetesObject: LibraryDefinitions.kubernetesObject
+        case .base64Encode:
+            Definition(
+                "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],
+                returns: ["string"], native: true, "Base64 text.")
+        case .base64Decode:
+            Definition(
+                "base64", "decode", .everything, [.init("text", "string"), .init("form?", "\"standard\"|\"url\"")],
+                returns: ["string?"], native: true, "The bytes, or nil.")
+        case .hexEncode:
+            Definition(
+                "hex", "encode", .everything, [.init("bytes", "string")], returns: ["string"], native: true,
+                "Lower-case hexadecimal text.")
+        case .hexDecode:
+            Definition(
+                "hex", "decode", .everything, [.init("text", "string")], returns: ["string?"], native: true,
+                "The bytes, or nil.")
+        case .hashSHA256:
+            Definition(
+                "hash", "sha256", .everything, [.init("bytes", "string")], returns: ["string"],
+                "SHA-256 as hexadecimal text.")
+        case .hashHMAC:
+            Definition(
+                "hash", "hmac_sha256", .everything, [.init("key", "string|moonraft.secret"), .init("bytes", "string")],
+                returns: ["string"], "HMAC-SHA256 as hexadecimal text.")
+        case .hashCRC32:
+            Definition(
+                "hash", "crc32", .everything, [.init("bytes", "string")], returns: ["integer"], native: true,
+                "CRC-32 (IEEE).")
+        case .globMatch:
+            Definition(
+                "glob", "match", .everything, [.init("pattern", "string"), .init("text", "string")],
+                returns: ["boolean"],
+                native: true, "Whether a string matches a glob: * but '/', ** anything, ? one byte, [a-z].")
+        case .prefixOf:
+            Definition(
+                "prefix", "of", .everything, [.init("list", "string[]"), .init("key", "string")],
+                returns: ["integer?", "string?"], native: true,
+                "Index and text of the longest prefix of the key in the list.")
+        case .timeNow:
+            Definition("time", "now", .everything, [], returns: ["number"], "Seconds since 1970.")
+        case .timeMonotonic:
+            Definition(
+                "time", "monotonic", .everything, [], returns: ["number"], "Seconds on a clock that never goes back.")
+        case .timeRFC3339:
+            Definition(
+                "time", "rfc3339", .everything, [.init("t?", "number")], returns: ["string"],
+                "UTC time with microseconds.")
+        case .timeParse:
+            Definition(
+                "time", "parse", .everything, [.init("text", "string")], returns: ["number?"],
+                "Seconds since 1970 of an RFC 3339 string, or nil.")
+        case .timeDate:
+            Definition(
+                "time", "date", .everything, [.init("zone", "string"), .init("t?", "number")],
+                returns: ["moonraft.date"], "Date, time of day and weekday in a time zone like `Europe/Berlin`.")
+        case .storeGet:
+            Definition(
+                "store", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
+                needs: .store,
+                "A value of the table that the VMs of this binding share.")
+        case .storeSet:
+            Definition(
+                "store", "set", .running,
+                [.init("key", "string"), .init("value", "string|number|boolean"), .init("ttl?", "number")],
+                needs: .store,
+                "Sets a shared value; ttl in seconds.")
+        case .storeDelete:
+            Definition("store", "delete", .running, [.init("key", "string")], needs: .store, "Forgets a shared value.")
+        case .storeIncrement:
+            Definition(
+                "store", "incr", .running, [.init("key", "string"), .init("n?", "integer"), .init("ttl?", "number")],
+                returns: ["integer"], needs: .store, "Adds to a shared integer and returns the sum.")
+        case .limitTake:
+            Definition(
+                "limit", "take", .running,
+                [.init("key", "string"), .init("per_second", "integer"), .init("members?", "integer")],
+                returns: ["boolean"], needs: .store,
+                "Counts one event; false if there were more in this second, in the whole cluster.")
+        case .metricIncrement:
+            Definition(
+                ":metric", "inc", .running, [.init("n?", "number"), .init("...", "string")], needs: .metrics,
+                "Adds to a counter or gauge; labels in declared order.")
+        case .metricSet:
+            Definition(
+                ":metric", "set", .running, [.init("value", "number"), .init("...", "string")], needs: .metrics,
+                "Sets a gauge.")
+        case .metricObserve:
+            Definition(
+                ":metric", "observe", .running, [.init("value", "number"), .init("...", "string")], needs: .metrics,
+                "Adds an observation to a histogram.")
+        case .metricFromRecords:
+            Definition(
+                ":metric", "from_records", [.initialize], [.init("rule", "moonraft.metric_rule")], needs: .metrics,
+                "Makes rec:count() feed this counter or histogram.")
+        case .kvGet:
+            Definition(
+                "kv", "get", .reading, [.init("key", "string")], returns: ["moonraft.kv?"], needs: .kvRead,
+                "A key of the store.")
+        case .kvRange:
+            Definition(
+                "kv", "range", .reading, [.init("query", "moonraft.range")], returns: ["moonraft.kv[]", "boolean"],
+                needs: .kvRead, "At most 100 keys and 1 MiB; true when there are more.")
+        case .kvCount:
+            Definition(
+                "kv", "count", .reading, [.init("query", "moonraft.range")], returns: ["integer"], needs: .kvRead,
+                "The number of keys, counted up to the limit.")
+        case .kvStats:
+            Definition(
+                "kv", "stats", .reading, [.init("prefix", "string")], returns: ["{keys: integer, bytes: integer}"],
+                needs: .kvRead, "The number of keys below a prefix, and the bytes of these keys and their values.")
+        case .kvFirst:
+            Definition(
+                "kv", "first", .reading,
+                [.init("query", "moonraft.range"), .init("order", "moonraft.order"), .init("descending?", "boolean")],
+                returns: ["moonraft.kv?"], needs: .kvRead,
+                "The pair with the lowest revision or version, or the highest, without its value.")
+        case .kvAge:
+            Definition(
+                "kv", "age", .reading, [.init("revision", "integer")], returns: ["number", "number?"], needs: .kvRead,
+                "Seconds since a revision was written: at least the first number, at most the second one.")
+        case .leaseGet:
+            Definition(
+                "lease", "get", [.authz, .tracking], [.init("id", "integer")],
+                returns: ["moonraft.lease?"], needs: .kvRead,
+                "Granted and remaining time of a lease, and its keys; nil if it does not exist.")
+        case .stateGet:
+            Definition(
+                "state", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
+                needs: .state, "A value that this member keeps across restarts.")
+        case .stateSet:
+            Definition(
+                "state", "set", .running, [.init("key", "string"), .init("value?", "string|number|boolean")],
+                needs: .state, "Keeps a value across restarts, or removes it.")
+        case .stateIncrement:
+            Definition(
+                "state", "incr", .running, [.init("key", "string"), .init("n?", "integer")], returns: ["integer"],
+                needs: .state, "Adds to a kept integer and returns the sum.")
+        case .kvRevision:
+            Definition(
+                "kv", "revision", .reading, [], returns: ["integer"], needs: .kvRead, "Revision of the store.")
+        case .kvPut:
+            Definition(
+                "kv", "put", .writing, Self.putParameters, needs: .kvWrite,
+                "Adds a put, which commits with the request or not at all.")
+        case .kvDelete:
+            Definition(
+                "kv", "delete", .writing, [.init("keys", "string|moonraft.range")], needs: .kvWrite,
+                "Adds a delete, which commits with the request or not at all.")
+        case .jwtKeys:
+            Definition(
+                "jwt", "keys", [.initialize, .test],
+                [.init("source", "moonraft.file|moonraft.secret"), .init("options?", "{algorithms: string[]}")],
+                returns: ["moonraft.keys"], needs: .jwt, "A key set from a JWKS or PEM file, or a secret.")
+        case .jwtVerify:
+            Definition(
+                "jwt", "verify", [.request, .procedure, .test],
+                [
+                    .init("token", "moonraft.secret|string"), .init("keys", "moonraft.keys"),
+                    .init("options?", "moonraft.jwt_options"),
+                ],
+                returns: ["table?", "string?"], needs: .jwt, "The claims, or nil and the reason.")
+        case .bcryptVerify:
+            Definition(
+                "bcrypt", "verify", [.authn, .test],
+                [.init("secret", "moonraft.secret|string"), .init("hash", "string")],
+                returns: ["boolean"], needs: .bcrypt, "Whether a password matches a bcrypt hash; on worker VMs only.")
+        case .sinkOpen:
+            Definition(
+                "sink", "open", [.initialize], [.init("options", "moonraft.sink_options")], returns: ["moonraft.sink"],
+                needs: .fileAppend, "A file, webhook or syslog server that gets lines.")
+        case .sinkWrite:
+            Definition(
+                ":sink", "write", [.audit, .onEvent],
+                [.init("line", "string"), .init("options?", "moonraft.line_options")], returns: ["boolean", "string?"],
+                needs: .fileAppend, "Appends a line; true, or false and the reason.")
+        case .sinkProblem:
+            Definition(
+                ":sink", "problem", [.audit, .onEvent, .metricsCollect, .health], [], returns: ["string?"],
+                needs: .fileAppend, "Why the last line was not written, or nil.")
+        case .sinkRecords:
+            Definition(
+                ":sink", "records", [.initialize], [.init("options", "moonraft.record_options")],
+                returns: ["moonraft.records"], needs: .fileAppend, "A writer of records in one form to this sink.")
+        case .recordsWrite:
+            Definition(
+                ":records", "write", [.audit], [.init("rec", "moonraft.rec"), .init("levels?", "moonraft.level[]")],
+                returns: ["boolean", "string?"], needs: .fileAppend,
+                "Appends the record as one line of JSON; true, or false and the reason.")
+        case .sinkChanges:
+            Definition(
+                ":sink", "changes", [.initialize], [.init("options?", "{values: boolean?}")], needs: .fileAppend,
+                "Sends changes of keys to this sink, if `on_event` is `hook.changes`.")
+        case .secretEquals:
+            Definition(
+                ":secret", "equals", .everything, [.init("other", "string|moonraft.secret")], returns: ["boolean"],
+                "Compares in constant time.")
+        case .secretLength:
+            Definition(":secret", "length", .everything, [], returns: ["integer"], "Bytes.")
+        case .secretVerifyBcrypt:
+            Definition(
+                ":secret", "verify_bcrypt", [.authn, .test], [.init("hash", "string")], returns: ["boolean"],
+                needs: .bcrypt,
+                "Whether it matches a bcrypt hash; on worker VMs only.")
+        case .secretVerifySHA256:
+            Definition(
+                ":secret", "verify_sha256", .everything, [.init("hex", "string"), .init("salt?", "string")],
+                returns: ["boolean"], "Whether SHA-256 of salt .. secret is this.")
+        case .secretSHA256:
+            Definition(
+                ":secret", "sha256", .everything, [], returns: ["string"],
+                "SHA-256 as hexadecimal text; not of a password.")
+        case .filePath: Definition(":file", "path", .everything, [], returns: ["string"], "The path.")
+        case .fileRead:
+            Definition(":file", "read", [.initialize], [], returns: ["string"], "The content, at most 1 MiB.")
+        case .requestWarn:
+            Definition(
+                ":req", "warn", [.authz, .admitMutate, .admitValidate], [.init("text", "string")],
+                "Adds a warning to the response.")
+        case .requestAnnotate:
+            Definition(
+                ":req", "annotate", [.authz, .admitMutate, .admitValidate],
+                [.init("name", "string"), .init("value", "string|number|boolean")], "Adds to the audit record.")
+        case .requestRequire:
+            Definition(
+                ":req", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
+                "Sets a condition that is checked in the same step as the write; text and code are for the client.")
+        case .opRequire:
+            Definition(
+                ":op", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
+                "Sets a condition that counts only if this op runs, and that sees the writes before it.")
+        case .opWillRun:
+            Definition(
+                ":op", "will_run", [.admitMutate, .admitValidate], [], returns: ["boolean"], needs: .kvRead,
+                "Whether the compares of its transaction lead to this op. It reads their keys.")
+        case .opPut:
+            Definition(
+                ":op", "put", [.admitMutate], Self.putParameters, needs: .kvWrite,
+                "Adds a put that runs only if this op runs.")
+        case .opDelete:
+            Definition(
+                ":op", "delete", [.admitMutate], [.init("keys", "string|moonraft.range")], needs: .kvWrite,
+                "Adds a delete that runs only if this op runs.")
+        case .opSetTTL: Self.setter("set_ttl", .init("seconds", "integer"), "Gives a put's key a lifetime.")
+        case .opSetValue: Self.setter("set_value", .init("value", "string"), "Changes a put's value.")
+        case .opSetLease: Self.setter("set_lease", .init("id", "integer"), "Changes a put's lease.")
+        case .opSetKey: Self.setter("set_key", .init("key", "string"), "Changes the key.")
+        case .opSetRangeEnd: Self.setter("set_range_end", .init("key?", "string"), "Changes the end of a range.")
+        case .opSetLimit: Self.setter("set_limit", .init("n", "integer"), "Changes a range's limit.")
+        case .credentialMetadata:
+            Definition(
+                ":cred", "metadata", [.authn], [.init("name", "string")], returns: ["string?"],
+                "A metadata value of the request.")
+        case .recordDecisions:
+            Definition(
+                ":rec", "decisions", [.audit], [], returns: ["moonraft.decision[]"], "What each plugin decided.")
+        case .recordJSON:
+            Definition(
+                ":rec", "json", [.audit], [.init("options", "moonraft.record_options")], returns: ["string"],
+                "The record as one line of JSON.")
+        case .recordCount:
+            Definition(
+                ":rec", "count", [.audit], [], needs: .metrics,
+                "Counts the record in every metric that follows records.")
+        case .test:
+            Definition(
+                "", "test", .test, [.init("name", "string"), .init("fn", "fun(t: moonraft.test)")], native: true,
+                driver: true,
+                "Registers a test.")
+        case .testCall:
+            Definition(
+                "host", "call", .test, [.init("name", "string"), .init("...", "any")], returns: ["any"], driver: true,
+                "Reserved for the test library.")
+        }
+    }
+
+    private static func log(_ level: String) -> Definition {
+        Definition(
+            "log", level, .everything, [.init("message", "string"), .init("fields?", "table<string, any>")],
+            "Writes a line to the node's log.")
+    }
+
+    private static func setter(_ name: String, _ parameter: Parameter, _ summary: String) -> Definition {
+        Definition(":op", name, [.admitMutate], [parameter], summary)
     }
 }

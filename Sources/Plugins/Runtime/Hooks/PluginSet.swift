@@ -160,7 +160,11 @@ package final class PluginSet: Sendable {
                 kept.append(plugin)
                 continue
             }
-            guard twin.fingerprint == plugin.fingerprint else {
+            // A fingerprint has too few bits of the secrets to stop somebody who searches for a match.
+            guard twin.fingerprint == plugin.fingerprint, twin.package.digest == plugin.package.digest,
+                Set(twin.secrets) == Set(plugin.secrets),
+                twin.timers.mapValues(String.init(describing:)) == plugin.timers.mapValues(String.init(describing:))
+            else {
                 throw PluginError(
                     location: twin.binding.location,
                     message: "plugin.id: this member binds \"\(plugin.id)\" itself, at \(plugin.binding.location), "

@@ -2,7 +2,7 @@ import MoonraftBase
 import MoonraftWire
 import SwiftProtobuf
 
-// Responses about changes of the membership and of the leader.
+// Responses about members, their changes, and changes of the leader.
 
 /// A member was added. The output says how to start it.
 struct MemberAddReport: Report {
@@ -92,4 +92,70 @@ struct MoveLeaderReport: Report {
     }
 
     func protobuf() throws -> [UInt8] { try response.serializedBytes() }
+}
+
+extension Etcdserverpb_MemberListResponse: Report {
+    static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }
+
+    func fields(_ output: inout Output) {
+        output.fields(header)
+        for member in members {
+            output.line("\"ID\" : \(member.id)")
+            output.line("\"Name\" : \(GoText.quote(member.name))")
+            for url in member.peerUrls { output.line("\"PeerURL\" : \(GoText.quote(url))") }
+            for url in member.clientUrls { output.line("\"ClientURL\" : \(GoText.quote(url))") }
+            output.line("\"IsLearner\" : \(member.isLearner)")
+            output.line("")
+        }
+    }
+
+    func json(_ style: OutputStyle) -> JSONValue {
+        var object = JSONObject()
+        if style.isHex {
+            var head = JSONObject()
+            head.set("cluster_id", .string(header.clusterID.hexadecimal))
+            head.set("member_id", .string(header.memberID.hexadecimal))
+            head.set("raft_term", .unsigned(header.raftTerm))
+            object.set("header", .object(head))
+        } else if hasHeader {
+            object.set("header", header.json)
+        }
+        object.unlessEmpty("members", members.map { style.isHex ? $0.hexJSON : $0.json })
+        return .object(object)
+    }
+
+    func table() -> Table {
+        var table = Table(
+            headings: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"])
+        table.rows = members.map { member in
+            [
+                member.id.hexadecimal, member.name.isEmpty ? "unstarted" : "started",
+                member.name, member.peerUrls.joined(separator: ","),
+                member.clientUrls.joined(separator: ","), "\(member.isLearner)",
+            ]
+        }
+        return table
+    }
+}
+
+extension Etcdserverpb_Member {
+    var json: JSONValue {
+        var object = JSONObject()
+        object.unlessZero("ID", id: id)
+        object.unlessEmpty("name", name)
+        object.unlessEmpty("peerURLs", peerUrls.map { .string($0) })
+        object.unlessEmpty("clientURLs", clientUrls.map { .string($0) })
+        object.ifTrue("isLearner", isLearner)
+        return .object(object)
+    }
+
+    /// With `--hex`, etcdctl spells one name differently.
+    fileprivate var hexJSON: JSONValue {
+        var object = JSONObject()
+        object.set("ID", .string(id.hexadecimal))
+        object.set("name", .string(name))
+        object.set("peerURLs", peerUrls.isEmpty ? .null : .array(peerUrls.map { .string($0) }))
+        object.set("clientURLS", clientUrls.isEmpty ? .null : .array(clientUrls.map { .string($0) }))
+        return .object(object)
+    }
 }

@@ -18,7 +18,7 @@ final class HookEvaluation {
     private var leases: RequestLeases?
     /// Set while a hook waits.
     private var suspension: HookChain.Suspension?
-    /// In monotonic nanoseconds; nil if no script has run.
+    /// Nil if no script has run.
     private var startedAt: Instant?
     private var hasChangedOperations = false
     /// The procedure or timer whose writes `request` holds, once it has run.

@@ -14,7 +14,7 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false
-    /// The arrival time of the oldest request for which no turn is scheduled, in monotonic nanoseconds.
+    /// The arrival time of the oldest request for which no turn is scheduled.
     private var waitingSince: Instant = .distantPast
     /// About the duration of a sync on a fast disk.
     private static let longRoundTime: Duration = .microseconds(300)

@@ -32,7 +32,7 @@ final class AuditTrail {
     private let isRecorded: Bool
     private let fate: Disposition
 
-    /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
+    /// - Parameter admittedAt: when the hooks finished.
     init(
         _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: Instant, _ requirements: RequestRequirements? = nil,
         _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true,

@@ -14,7 +14,7 @@ extension PolicyGate {
         let rejection: RPCStatus?
         let requirements: RequestRequirements?
         let additions: ProposedAdditions?
-        /// When the hooks started, in monotonic nanoseconds; nil if no script ran.
+        /// When the hooks started; nil if no script ran.
         let startedAt: Instant?
     }
 

@@ -158,7 +158,8 @@ struct Request {
         _ status: RPCStatus, at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
-        let status = context.shown(status)
+        // An entry that was applied may have had an effect, so its client must not be told to repeat it.
+        let status = position.index == 0 ? context.shown(status) : status
         call.finish(trail?.shown(status, on: call) ?? status)
         end(status, position, about())
     }

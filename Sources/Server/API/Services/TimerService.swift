@@ -13,7 +13,7 @@ import NIOCore
 final class TimerService {
     /// How soon it notices a new leader or new plugins.
     private static let maxSleep = TimeAmount.seconds(1)
-    /// The pause after a failed step doubles from the first to the longest.
+    /// The pauses after failed steps.
     private static let pauses = Backoff(first: .seconds(1), max: .seconds(60))
     private static let checks: [AdmissionCheck] = [
         .plugins, .identity, .script, .admitMutate, .admitValidate, .conflicts, .audit,
