@@ -13,6 +13,8 @@ mkdir "$reports"
 
 # Members are killed at random, so their exit codes say nothing. Each process writes its reports to a file.
 export TSAN_OPTIONS="log_path=$reports/report suppressions=$PWD/Tests/tsan-suppressions.txt"
+clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/tsan_mutex.c
+export LD_PRELOAD="$PWD/.build-tsan/tsan_mutex.so"
 status=0
 swift test --skip-build "${build[@]}" --no-parallel \
     --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1

@@ -46,7 +46,8 @@ class Control:
         self.clear()
 
     def environment(self):
-        shim = {"LD_PRELOAD": str(library()), "FAULTFS_CONTROL": str(self.path)}
+        preloads = [str(library())] + os.environ.get("LD_PRELOAD", "").split()
+        shim = {"LD_PRELOAD": " ".join(preloads), "FAULTFS_CONTROL": str(self.path)}
         return dict(shim, FAULTFS_JOURNAL=str(self.journal)) if self.journals else shim
 
     def _set(self, mask=0, error=0, delay=0, lie=0, after=0, clock=0, place=""):
