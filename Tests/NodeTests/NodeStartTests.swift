@@ -41,7 +41,8 @@ import Testing
         }
     }
 
-    @Test func aMemberThatWasAddedByItsAddressJoinsUnderItsHostName() {
+    @Test(arguments: [("10.0.0.2", true), ("10.0.0.9", false)])
+    func aMemberThatWasAddedByItsAddressJoinsUnderItsHostName(address: String, joins: Bool) {
         var options = joining()
         let members = [
             Member(id: 0xA, name: "a", peerURLs: ["http://10.0.0.1:2380"], clientURLs: []),
@@ -51,18 +52,10 @@ import Testing
         options.ownPeerURLs = ["http://b:2380"]
         options.initialMembers = [("a", ["http://a:2380"]), ("b", options.ownPeerURLs)]
 
-        options.names = NameService {
-            [["a": "10.0.0.1", "b": "10.0.0.9"][$0] ?? $0]
-        } services: { _ in
-            []
-        }
-        #expect(rejection(options).contains("has no member with the peer URLs http://b:2380"))
-        options.names = NameService {
-            [["a": "10.0.0.1", "b": "10.0.0.2"][$0] ?? $0]
-        } services: { _ in
-            []
-        }
-        #expect(rejection(options) == "")
+        let addresses = ["a": "10.0.0.1", "b": address]
+        options.names = NameService(addresses: { [addresses[$0] ?? $0] }, services: { _ in [] })
+        let reason = rejection(options)
+        #expect(joins ? reason.isEmpty : reason.contains("has no member with the peer URLs http://b:2380"), "\(reason)")
     }
 
     @Test func idsDependOnNoOrderButOnTheTokenAndTheTimeOfJoining() {
