@@ -157,9 +157,9 @@ import Testing
             log.debug log.info log.warn log.error store.set store.delete store.incr limit.take :metric.inc \
             :metric.set :metric.observe state.set state.incr
             """
-        #expect(names { $0.hasEffect && $0.waitsForReadIndex } == effects)
+        #expect(names { $0.footprint == .sideEffect } == effects)
         let reads = "kv.get kv.range kv.count kv.stats kv.first kv.age kv.revision lease.get :op.will_run"
-        #expect(names { !$0.hasEffect && $0.waitsForReadIndex } == reads)
+        #expect(names { $0.footprint == .readsStore } == reads)
     }
 
     @Test func requirementsHaveTheirLimits() throws {

@@ -55,6 +55,28 @@ import Testing
         #expect(Self.problem { try Self.set(text) }.contains("below the directory of the configuration file"))
     }
 
+    @Test(arguments: [
+        ("config = { a = \"1\", b = \"2\" }", true), ("config = { a = \"2\", b = \"1\" }", false),
+        (
+            "config = { a = \"1\", b = \"2\" }\ntimers = { t = { cron = \"0 3 * * *\", zone = \"Europe/Berlin\" } }",
+            false
+        ),
+    ])
+    func aSetDisplacesOnlyABindingWithTheSameSecretsAndTimers(settings: String, isTaken: Bool) throws {
+        let fixture = try PluginFixture()
+        let manifest = "config.a.type = \"secret\"\nconfig.b.type = \"secret\"\ntimers.t.cron = \"0 3 * * *\"\n"
+        try fixture.package("p", manifest: manifest, lua: "return { timers = { t = function() end } }")
+        let shared = try SharedBindings(
+            activation: 1, set: 1, text: "[[plugin]]\nname = \"p\"\n" + settings,
+            packages: [PluginPackage(directory: fixture.root + "/plugins/p")])
+        let own = try fixture.bindings("[[plugin]]\nname = \"p\"\nconfig = { a = \"1\", b = \"2\" }")
+        let problem = Self.problem {
+            try PluginSet(
+                bindings: own, directory: fixture.root + "/plugins", environment: fixture.environment, shared: shared)
+        }
+        #expect(isTaken ? problem.isEmpty : problem.contains("with other files or settings"), "\(problem)")
+    }
+
     @Test func aSetHasItsPackagesWithIt() {
         #expect(Self.problem { try Self.set("[[plugin]]\nname = \"other\"\n") }.contains("has no package \"other\""))
         #expect(

@@ -5,7 +5,7 @@
 // transitions, so the rule matters today, too.
 
 /// Gives a zone's offset from UTC at any time.
-package struct TimeZoneRules: Sendable {
+package struct TimeZoneRules: Sendable, Equatable {
     /// An offset from UTC.
     package struct Offset: Sendable, Equatable {
         package var seconds: Int64
@@ -14,7 +14,12 @@ package struct TimeZoneRules: Sendable {
 
     package static let utc = TimeZoneRules()
 
-    private var changes: [(time: Int64, offset: Offset)] = []
+    private struct Change: Equatable {
+        let time: Int64
+        let offset: Offset
+    }
+
+    private var changes: [Change] = []
     private var first = Offset(seconds: 0, isDaylight: false)
     private var rule: YearlyRule?
 
@@ -41,7 +46,7 @@ package struct TimeZoneRules: Sendable {
             return offset
         }
         guard kinds.allSatisfy({ $0 >= 0 && $0 < offsets.count }) else { return nil }
-        changes = zip(times, kinds).map { ($0, offsets[$1]) }
+        changes = zip(times, kinds).map { Change(time: $0, offset: offsets[$1]) }
         first = offsets.first { !$0.isDaylight } ?? offsets[0]
         if wide == 8 {
             _ = reader.skip(header.size(wide) - header.changes * 9 - header.types * 6)

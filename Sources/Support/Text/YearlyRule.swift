@@ -1,6 +1,6 @@
 /// The clock of a zone in every year, in the form of POSIX's TZ: `CET-1CEST,M3.5.0,M10.5.0/3`.
-struct YearlyRule: Sendable {
-    private enum Day {
+struct YearlyRule: Sendable, Equatable {
+    private enum Day: Equatable {
         /// The day from 1, without 29 February.
         case withoutLeap(Int64)
         /// The day from 0.
@@ -9,8 +9,18 @@ struct YearlyRule: Sendable {
         case ofWeek(month: Int64, week: Int64, weekday: Int64)
     }
 
+    private struct Daylight: Equatable {
+        let offset: Int64
+        let start: (day: Day, time: Int64)
+        let end: (day: Day, time: Int64)
+
+        static func == (left: Self, right: Self) -> Bool {
+            left.offset == right.offset && left.start == right.start && left.end == right.end
+        }
+    }
+
     private var standard: Int64 = 0
-    private var daylight: (offset: Int64, start: (day: Day, time: Int64), end: (day: Day, time: Int64))?
+    private var daylight: Daylight?
 
     init?(_ text: String) {
         var parser = Parser(text: Array(text.utf8)[...])
@@ -24,7 +34,7 @@ struct YearlyRule: Sendable {
             offset = -west
         }
         guard let start = parser.change(), let end = parser.change(), parser.text.isEmpty else { return nil }
-        daylight = (offset, start, end)
+        daylight = Daylight(offset: offset, start: start, end: end)
     }
 
     func offset(at time: Int64) -> TimeZoneRules.Offset {

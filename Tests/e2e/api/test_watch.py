@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import DELETE, IS_ETCD, METHODS, PUT, M, brief, delete_op, prefix_end, put_op, txn_op
+from harness import DELETE, IS_ETCD, METHODS, PUT, M, brief, delete_op, eventually, prefix_end, put_op, txn_op
 
 pytestmark = pytest.mark.profiles
 
@@ -410,11 +410,14 @@ def test_progress_on_request(client, watch, prefix):
     watch.open(prefix)
     watch.open(prefix + b"other")
     now = client.put(prefix + b"unwatched", b"").header.revision
-    time.sleep(0.05)
-    watch.ask_progress()
-    reply = watch.next()
-    assert (reply.watch_id, reply.created, reply.canceled, len(reply.events)) == (-1, False, False, 0)
-    assert reply.header.revision == now
+
+    def progress():
+        watch.ask_progress()
+        reply = watch.next()
+        assert (reply.watch_id, reply.created, reply.canceled, len(reply.events)) == (-1, False, False, 0)
+        return reply.header.revision
+
+    eventually(lambda: progress() == now)
 
 
 def test_progress_notify(client, watch, prefix):

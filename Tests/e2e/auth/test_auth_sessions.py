@@ -112,6 +112,7 @@ def test_one_client_cannot_keep_others_from_logging_in(tmp_path, binary):
     """Passwords are slow to check by design. A flood of wrong ones on one connection delays others only for a moment."""
     server = Server(tmp_path, flags=["--bcrypt-cost", "9"]).start()
     stopping = threading.Event()
+    flooded = threading.Event()
 
     def flood():
         with server.client() as rude:
@@ -121,13 +122,14 @@ def test_one_client_cannot_keep_others_from_logging_in(tmp_path, binary):
                     calls.append(rude.future("Auth.Authenticate", name="root", password="wrong"))
                 with contextlib.suppress(grpc.RpcError):
                     calls.pop(0).result()
+                flooded.set()
 
     with server.client() as client:
         switch_on(client)
         flooding = threading.Thread(target=flood, daemon=True)
         flooding.start()
-        time.sleep(0.5)
         try:
+            assert flooded.wait(30)
             for call in (lambda: client.put(b"k"), lambda: token(client, "root")) * 5:
                 begun = time.monotonic()
                 call()

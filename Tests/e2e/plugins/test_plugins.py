@@ -426,8 +426,7 @@ def test_an_empty_file_does_not_switch_policy_off(server, plugins, client):
     """What a reload finds while an editor has truncated the file must not unbind every plugin."""
     plugins.config.write_text("")
     try:
-        server.signal(signal.SIGHUP)
-        time.sleep(0.5)
+        reload(server)
         with refused("PERMISSION_DENIED"):
             client.put(b"/forbidden/a", b"v")
     finally:

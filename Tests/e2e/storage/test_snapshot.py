@@ -223,8 +223,7 @@ def test_saved_under_load_then_restored(server, client, tmp_path):
     writers = [threading.Thread(target=write, args=(number,)) for number in range(4)]
     for writer in writers:
         writer.start()
-    time.sleep(1)
-    eventually(lambda: all(acknowledged), 10)
+    eventually(lambda: all(len(part) >= 20 for part in acknowledged), 30)
     before = {}
     for part in acknowledged:
         before.update(part.copy())

@@ -136,7 +136,9 @@ struct Participation {
         if rivals.meet(rival), !rival.standing.isUnused { decision.warnings.append(check.view.conflict(with: rival)) }
         // The rival may need this member's latest entry to see the conflict too.
         decision.effects += announce { $0.history = check.view.history }
-        if rival.conflict == .entries {
+        // A process that was admitted can turn out to have another beginning. Its clone, which was not, must not disconnect it.
+        let wasAdmitted = rival.isOfSameCluster && reported[rival.id]?.incarnation == rival.incarnation
+        if rival.conflict == .entries || (rival.conflict == .beginning && wasAdmitted) {
             reported[rival.id] = nil
             // It has to dial again. Each attempt then shows both sides that the other one still runs.
             if check.hello.handshake == nil { decision.effects.append(.disconnect(rival.id)) }

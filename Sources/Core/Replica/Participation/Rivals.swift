@@ -77,7 +77,8 @@ struct Rivals {
         all.removeAll { $0.id == id && $0.incarnation == incarnation }
     }
 
-    /// Whether the messages of a peer must not reach Raft. Only this conflict can arise on an open connection.
+    /// Whether the messages of a peer must not reach Raft. With any other conflict, a clone may have the id of a
+    /// peer of this history.
     func hasOtherEntries(_ id: MemberID) -> Bool { all.contains { $0.id == id && $0.conflict == .entries } }
 
     /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.

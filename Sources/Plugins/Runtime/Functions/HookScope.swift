@@ -13,7 +13,7 @@ package final class HookScope {
 
     /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
     /// suspended before it reads the store, and runs again later from the beginning
-    /// (``HostFunction/waitsForReadIndex``).
+    /// (``HostFunction/footprint``).
     var hasReadIndex = true
     /// The state that the running hook keeps if it must run again.
     package var replay = HookReplay()

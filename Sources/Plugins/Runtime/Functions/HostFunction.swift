@@ -30,22 +30,35 @@ package enum HostFunction: Int32, CaseIterable {
     // Only in the driver VM of a test file.
     case test, testCall
 
-    /// Whether a hook with access to the store must wait here for a read index: at its first read, or at an earlier
-    /// side effect that would be repeated if the hook ran again.
-    var waitsForReadIndex: Bool {
-        switch self {
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet: true
-        default: hasEffect
-        }
+    /// What a call does besides computing its result. It matters for a hook that runs again from its beginning.
+    enum Footprint {
+        /// The hook waits here until the store has every acknowledged write.
+        case readsStore
+        /// The next run must not repeat the call. A hook that reads the store waits here too.
+        case sideEffect
+        /// The call leaves nothing behind that outlives the run, or no request hook can make it.
+        case none
     }
 
-    /// Whether the call has a side effect.
-    var hasEffect: Bool {
+    /// This switch has no default, so the compiler asks about each new function.
+    var footprint: Footprint {
         switch self {
-        case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement: true
-        case .metricIncrement, .metricSet, .metricObserve: true
-        case .logDebug, .logInfo, .logWarn, .logError: true
-        default: false
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet: .readsStore
+        case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
+            .metricSet, .metricObserve, .logDebug, .logInfo, .logWarn, .logError:
+            .sideEffect
+        case .hookSkip, .hookPure, .hookRecords, .hookChanges, .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray,
+            .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch,
+            .compiledFind, .compiledReplace, .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet,
+            .protobufList, .kubernetesObject, .base64Encode, .base64Decode, .hexEncode, .hexDecode, .hashSHA256,
+            .hashHMAC, .hashCRC32, .globMatch, .prefixOf, .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate,
+            .storeGet, .metricFromRecords, .kvPut, .kvDelete, .stateGet, .jwtKeys, .jwtVerify, .bcryptVerify, .sinkOpen,
+            .sinkWrite, .sinkProblem, .sinkRecords, .recordsWrite, .sinkChanges, .secretEquals, .secretLength,
+            .secretVerifyBcrypt, .secretVerifySHA256, .secretSHA256, .filePath, .fileRead, .requestWarn,
+            .requestAnnotate, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit,
+            .opSetTTL, .opPut, .opDelete, .opRequire, .credentialMetadata, .recordDecisions, .recordJSON, .recordCount,
+            .test, .testCall:
+            .none
         }
     }
 }

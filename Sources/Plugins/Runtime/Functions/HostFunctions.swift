@@ -42,13 +42,13 @@ final class HostFunctions {
     func call(_ id: Int32, _ arguments: UnsafePointer<moonraft_value>?, _ count: Int32) -> Int32 {
         guard let vm, let function = HostFunction(rawValue: id) else { return 1 }
         let call = HostCall(vm: vm, arguments: arguments, count: Int(count))
-        if mayStop && function.waitsForReadIndex {
+        if mayStop && function.footprint != .none {
             // The node can look up the lease while it waits.
             if function == .leaseGet, let id = try? call.integer(0, "id") { _ = context.scope.replay.want(id) }
             moonraft_vm_stop(vm)
             return 0
         }
-        guard function.hasEffect, mayRepeat else {
+        guard function.footprint == .sideEffect, mayRepeat else {
             return call.run { call throws(HostError) in try run(function, call) }
         }
         if let result = context.scope.replay.result(of: function) {

@@ -162,8 +162,7 @@ package final class PluginSet: Sendable {
             }
             // A fingerprint has too few bits of the secrets to stop somebody who searches for a match.
             guard twin.fingerprint == plugin.fingerprint, twin.package.digest == plugin.package.digest,
-                Set(twin.secrets) == Set(plugin.secrets),
-                twin.timers.mapValues(String.init(describing:)) == plugin.timers.mapValues(String.init(describing:))
+                twin.secrets == plugin.secrets, twin.timers == plugin.timers
             else {
                 throw PluginError(
                     location: twin.binding.location,

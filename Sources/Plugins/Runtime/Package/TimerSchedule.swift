@@ -4,7 +4,7 @@ import MoonraftTOML
 import MoonraftText
 
 /// When a timer runs.
-package enum TimerSchedule: Sendable {
+package enum TimerSchedule: Sendable, Equatable {
     /// At each multiple of this many milliseconds since 1970, so the runs do not drift.
     case interval(Int64)
     case calendar(CronExpression, TimeZoneRules)
