@@ -194,7 +194,7 @@ let package = Package(
             name: "MoonraftPluginTools",
             dependencies: [
                 "CMoonraftLua", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftTOML", "MoonraftText", deque,
+                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", deque,
             ],
             path: "Sources/Plugins/Tools"),
 

@@ -224,7 +224,8 @@ import Testing
         let thread = PluginThreadStatistics(
             auditDropped: 6, auditGaps: 7, auditRejections: 8, droppedEvents: 9, feeds: [feed])
         let set = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
-        #expect(PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0, conflicts: 0).isEmpty)
+        #expect(
+            PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0, conflicts: 0, timers: TimerTable()).isEmpty)
         let expected: [String: Double?] = [
             #"event_lag_revisions{plugin="f"}"#: 1, #"event_lag_seconds{plugin="f"}"#: 2.5,
             #"event_retries_total{plugin="f"}"#: 3, #"event_skipped_total{plugin="f"}"#: 4,
@@ -233,7 +234,9 @@ import Testing
             "conflicts_total": 11,
         ]
         let found = samples(
-            of: Array(PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10, conflicts: 11).utf8))
+            of: Array(
+                PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10, conflicts: 11, timers: TimerTable())
+                    .utf8))
         for (name, value) in expected { #expect(found["moonraft_plugin_" + name] == value, "\(name)") }
     }
 

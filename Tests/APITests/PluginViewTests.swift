@@ -256,10 +256,14 @@ import Testing
     /// The lease could be granted, with keys that no plugin has seen, before the request is applied.
     @Test func aLeaseThatPluginsDidNotFindCannotBeUsed() throws {
         var response = RequestLeases(.put)
-        response.add(1, LeaseKeys(count: 1, keys: [[1]]))
-        response.add(2, LeaseKeys(count: 2, keys: [[2], [3]]))
+        for (id, keys) in [(Int64(1), [[UInt8(1)]]), (2, [[2], [3]])] {
+            let list = LeaseKeys.List(count: keys.count, keys: keys)
+            response.add(id, LeaseKeys(attached: list, guarded: list, revision: 1))
+        }
         response.add(3, nil)
-        #expect(response.count == 3 && response.keys == [[1], [2], [3]] && response.rejection == nil)
+        var guarded = PluginRequest(rpc: .put)
+        response.attachGuardedKeys(to: &guarded)
+        #expect(guarded.leaseKeys == 3 && guarded.ops.map(\.key) == [[1], [2], [3]] && response.rejection == nil)
         for (lease, used) in [(Int64(2), Int64(2)), (3, Command.neverGrantedLease)] {
             let message = Encoded.put("k", lease: lease)
             let request = try seen(.put, message)
@@ -269,7 +273,7 @@ import Testing
         var revocation = RequestLeases(.leaseRevoke)
         revocation.add(3, nil)
         var request = try seen(.leaseRevoke, Encoded.id(3))
-        revocation.attach(to: &request)
+        revocation.attachGuardedKeys(to: &request)
         #expect(request.leaseKeys == nil && revocation.rejection?.code == .notFound)
     }
 }

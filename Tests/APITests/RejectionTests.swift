@@ -71,14 +71,3 @@ private func create(_ key: String) -> [UInt8] {
         stream.cancel()
     }
 }
-
-@Test func aTokenEndsWithTheIdentityBehindIt() {
-    let tokens = TokenTable()
-    let now = Date().timeIntervalSince1970
-    func isKnown(until expires: Double?) -> Bool {
-        let token = tokens.issue(
-            PluginIdentity(user: "u", source: .plugin, expires: expires), revision: 1)
-        return tokens.find(Array(token.utf8)) != nil
-    }
-    #expect(isKnown(until: nil) && isKnown(until: now + 100) && !isKnown(until: now - 1))
-}

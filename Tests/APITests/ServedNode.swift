@@ -28,9 +28,11 @@ final class ServedNode {
 
     /// - Parameters:
     ///   - plugin: the source of a plugin with these hooks; none when nil.
-    ///   - slow: requests that take longer are reported; 0 reports all.
+    ///   - manifest: further lines of its manifest.
+    ///   - slowTime: requests that take longer are reported; 0 reports all.
     init(
-        plugin: (hooks: [String], lua: String)? = nil, slowTime: Duration = .zero, quotaAtApply: Int64 = 0,
+        plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
+        quotaAtApply: Int64 = 0,
         options change: (inout APIOptions) -> Void = { _ in }
     ) throws {
         directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
@@ -61,6 +63,7 @@ final class ServedNode {
                 api = "1"
                 hooks = [\(hooks)]
                 capabilities = ["file.append", "kv.read"]
+                \(more)
                 """
             let pluginDirectory = URL(fileURLWithPath: directory + "/plugins/test")
             try Data(manifest.utf8).write(to: pluginDirectory.appendingPathComponent("plugin.toml"))
@@ -151,11 +154,12 @@ final class ServedNode {
 
 /// Runs `body` with a served node and stops it.
 func withNode(
-    plugin: (hooks: [String], lua: String)? = nil, slowTime: Duration = .zero, quotaAtApply: Int64 = 0,
+    plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
+    quotaAtApply: Int64 = 0,
     options: (inout APIOptions) -> Void = { _ in }, _ body: (ServedNode) throws -> Void
 ) throws {
     let served = try ServedNode(
-        plugin: plugin, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options)
+        plugin: plugin, manifest: more, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options)
     do {
         try body(served)
     } catch {

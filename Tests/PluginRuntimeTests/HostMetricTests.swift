@@ -172,12 +172,13 @@ import Testing
 
     @Test func theStatusShowsAWarningForAnHour() throws {
         let loop = try fixture.loop(hook: "authz", body: "return false, a.key", binding: "mode = \"warn\"")
-        #expect(loop.set.recentWarnings.isEmpty)
+        var warning: String? { loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic()) }
+        #expect(warning == nil)
         for key in ["/a", "/b"] { _ = loop.authorize(put(key), alice) }
         fixture.clock.advance(3600)
-        #expect(loop.set.recentWarnings == ["plugin p warns: /b (2 so far)"])
+        #expect(warning == "/b")
         fixture.clock.advance(1)
-        #expect(loop.set.recentWarnings.isEmpty)
+        #expect(warning == nil)
     }
 
     @Test func aRejectionIsLoggedWithWhatNamesTheRequest() throws {
@@ -212,7 +213,8 @@ import Testing
         #expect(series(loop.set).last == "\(isEnforced ? "denies" : "warns")_total admit_validate 2")
         #expect(fixture.logged("request rejected").count == (isEnforced ? 2 : 0))
         #expect(fixture.logged("would deny").count == (mode == "warn" ? 2 : 0))
-        #expect(loop.set.recentWarnings.count == (mode == "warn" ? 1 : 0))
+        let warning = loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic())
+        #expect((warning != nil) == (mode == "warn"))
         loop.beginRequest()
         #expect(loop.requestRequirements == nil && loop.records.isEmpty)
     }

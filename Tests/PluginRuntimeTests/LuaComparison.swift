@@ -135,7 +135,8 @@ final class SandboxProbe {
         let names = [("", "input"), ("", "report")] + Self.natives
         var functions = names.enumerated().map { index, name in
             moonraft_function(
-                module: strdup(name.0), name: strdup(name.1), id: index < 2 ? Int32(index) : -1, phases: .max)
+                module: strdup(name.0), name: strdup(name.1), id: index < 2 ? Int32(index) : -1, phases: .max,
+                is_paged: 0)
         }
         functions.withUnsafeMutableBufferPointer { functions in
             var options = moonraft_vm_options()

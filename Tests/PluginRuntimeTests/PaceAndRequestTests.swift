@@ -117,6 +117,10 @@ import Testing
         #expect(request == put("/a"))
         request.attach(leaseKeys: keys)
         #expect(request.ops.dropFirst() == [PluginOp(kind: .leaseKey, key: [0, 0], rangeEnd: [3, 232, 0])])
+        var whole = PluginRequest(rpc: .leaseRevoke)
+        whole.attach(leaseKeys: keys)
+        #expect(whole.ops.count == 1001, "an ending lease shows each key")
+
         var revocation = PluginRequest(rpc: .leaseRevoke)
         revocation.attach(leaseKeys: [[1], [9]], count: 5)
         revocation.dropLeaseKeys()

@@ -128,7 +128,7 @@ import Testing
         store.put(Array("/copy/old".utf8), [])
         let trial = try PolicyTrial(
             path: fixture.root + "/plugins/p", bindings: [], directory: "", asksAuthz: true, store: store)
-        let requests = [put("/from/a"), add.request].map { RecordedRequest($0, place: "") } + trial.timerSteps
+        let requests = [put("/from/a"), add.request].map { RecordedRequest($0, place: "") } + trial.firstSteps
         #expect(
             requests.map { trial.ask($0)?.text }
                 == [#"adds put "/copy/from/a""#, #"adds put "/count""#, #"adds delete_range "/copy/old""#])

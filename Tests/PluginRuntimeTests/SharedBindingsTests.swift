@@ -64,7 +64,12 @@ import Testing
     ])
     func aSetDisplacesOnlyABindingWithTheSameSecretsAndTimers(settings: String, isTaken: Bool) throws {
         let fixture = try PluginFixture()
-        let manifest = "config.a.type = \"secret\"\nconfig.b.type = \"secret\"\ntimers.t.cron = \"0 3 * * *\"\n"
+        let manifest = """
+            config.a = { type = "string", secret = true }
+            config.b = { type = "string", secret = true }
+            timers.t.cron = "0 3 * * *"
+
+            """
         try fixture.package("p", manifest: manifest, lua: "return { timers = { t = function() end } }")
         let shared = try SharedBindings(
             activation: 1, set: 1, text: "[[plugin]]\nname = \"p\"\n" + settings,

@@ -62,6 +62,8 @@ final class Cluster {
     private(set) var snapshots: [(from: MemberID, request: SnapshotRequest)] = []
     /// The log events that each member reported for its operator, in order.
     var logEvents: [MemberID: [NodeLogEvent]] = [:]
+    /// The leases that leaders have handed to their hosts for scripts, in order.
+    private(set) var expiredLeases: [ExpiredLease] = []
     /// The last pace of snapshot transfers that a member has set.
     private(set) var pace = SnapshotPace()
     /// Members whose file was to be rebuilt, and members that were told to stop rebuilding, in order.
@@ -203,6 +205,7 @@ final class Cluster {
         guard let entry = members[id], let replica = entry.replica, let wal = entry.wal else { return }
         if let fatal = effects.fatal { Issue.record("member \(id): \(fatal)") }
         logEvents[id, default: []] += effects.logEvents
+        expiredLeases += effects.expiredLeases
         handshakes += effects.handshakes
         for case .record(let incarnations) in effects.handshakes { try entry.incarnations?.save(incarnations) }
         for case .saveMembership(let membership) in effects.handshakes {

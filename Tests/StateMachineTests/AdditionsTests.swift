@@ -17,15 +17,6 @@ private func put(_ key: String, _ value: String = "", lease: Int64 = 0) -> [UInt
     Command.encode(kind: .put, body: Put(key, value, lease: lease).message)
 }
 
-extension Machine {
-    @discardableResult
-    fileprivate func apply(_ entry: [UInt8], adding build: (inout Additions) -> Void) -> ApplyResult {
-        var additions = Additions()
-        build(&additions)
-        return apply(Command.adding(additions.encoded, to: entry))
-    }
-}
-
 @Suite struct AdditionsTests {
     private let machine = Machine()
 

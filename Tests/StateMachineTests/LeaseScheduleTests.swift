@@ -67,8 +67,8 @@ import Testing
     @Test func ofTooManyKeysOnlyTheFirstAndTheLastAreListed() {
         machine.grant(1, ttl: 5)
         for key in ["b", "c", "a"] { machine.put(key, "", lease: 1) }
-        #expect(machine.state.leaseKeys(1, atMost: 3) == LeaseKeys(count: 3, keys: [[0x61], [0x62], [0x63]]))
-        #expect(machine.state.leaseKeys(1, atMost: 2) == LeaseKeys(count: 3, keys: [[0x61], [0x63]]))
+        #expect(machine.state.leaseKeys(1, atMost: 3)?.attached == .init(count: 3, keys: [[0x61], [0x62], [0x63]]))
+        #expect(machine.state.leaseKeys(1, atMost: 2)?.attached == .init(count: 3, keys: [[0x61], [0x63]]))
         #expect(machine.state.leaseKeys(2, atMost: 2) == nil)
     }
 

@@ -123,6 +123,20 @@ final class Machine {
         return state.apply(index: index, term: term, data: entry, now: now)
     }
 
+    @discardableResult
+    func apply(_ entry: [UInt8], adding build: (inout Additions) -> Void) -> ApplyResult {
+        var additions = Additions()
+        build(&additions)
+        return apply(Command.adding(additions.encoded, to: entry))
+    }
+
+    /// A machine that applies the commands of this release.
+    static func atNewestLevel() -> Machine {
+        let machine = Machine()
+        machine.apply(Command.raiseFeatureLevel(to: .version06))
+        return machine
+    }
+
     /// A configuration entry.
     @discardableResult
     func change(_ change: MembershipChange?) -> ApplyResult {

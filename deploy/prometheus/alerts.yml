@@ -253,6 +253,13 @@ groups:
           summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem."
           runbook_url: docs/operating/runbook.md#a-plugin-fails
 
+      - alert: MoonraftPluginMissedKeys
+        expr: max without (instance) (moonraft_plugin_missed_ends) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}."
+          runbook_url: docs/operating/runbook.md#a-plugin-has-missed-keys
+
       - alert: MoonraftPluginsDiffer
         expr: max without (member) (moonraft_plugin_differences) > 0
         for: 15m

@@ -80,6 +80,43 @@ package nonisolated struct Format_Authenticate: Sendable {
   package init() {}
 }
 
+/// A plugin has accepted a password. All members accept the token from now on.
+package nonisolated struct Format_PluginLogin: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var token: String = String()
+
+  /// The id of the binding, and a digest of its files and configuration.
+  package var plugin: String = String()
+
+  package var fingerprint: String = String()
+
+  package var user: String = String()
+
+  package var roles: [String] = []
+
+  /// Seconds since 1970.
+  package var expires: Double {
+    get {_expires ?? 0}
+    set {_expires = newValue}
+  }
+  /// Returns true if `expires` has been explicitly set.
+  package var hasExpires: Bool {self._expires != nil}
+  /// Clears the value of `expires`. Subsequent reads from it will return its default value.
+  package mutating func clearExpires() {self._expires = nil}
+
+  /// What the plugin needs to check the login again; empty if it cannot.
+  package var session: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _expires: Double? = nil
+}
+
 /// A member has checked a set of plugins.
 package nonisolated struct Format_PluginVote: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -304,6 +341,8 @@ package nonisolated struct Format_Additions: Sendable {
 
   package var isRetry: Bool = false
 
+  package var missedBy: [String] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated struct Read: Sendable {
@@ -322,6 +361,8 @@ package nonisolated struct Format_Additions: Sendable {
     package var number: Int64 = 0
 
     package var value: Data = Data()
+
+    package var lease: Int64 = 0
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -354,6 +395,8 @@ package nonisolated struct Format_Additions: Sendable {
     package var hasDelete: Bool {self._delete != nil}
     /// Clears the value of `delete`. Subsequent reads from it will return its default value.
     package mutating func clearDelete() {self._delete = nil}
+
+    package var cause: Data = Data()
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -410,7 +453,25 @@ package nonisolated struct Format_Lease: Sendable {
 
   package var isShared: Bool = false
 
+  /// In the order of their keys.
+  package var addedKeys: [Format_Lease.AddedKey] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  /// A key that a script has attached, and the key whose permission counts in its place.
+  package nonisolated struct AddedKey: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var key: Data = Data()
+
+    package var cause: Data = Data()
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
 
   package init() {}
 
@@ -481,28 +542,151 @@ package nonisolated struct Format_Timers: Sendable {
 
   package var timers: [Format_TimerStep] = []
 
+  package var missed: [Format_MissedEnds] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
 
-package nonisolated struct Format_TimerStep: Sendable {
+/// Keys that have ended without the writes of a plugin.
+package nonisolated struct Format_MissedEnds: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var timer: String = String()
+  package var plugin: String = String()
 
-  package var state: Format_TimerStep.State {
-    get {_state ?? Format_TimerStep.State()}
-    set {_state = newValue}
-  }
-  /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
-  /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package var count: UInt64 = 0
+
+  package var recent: [Format_MissedEnds.End] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct End: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var revision: Int64 = 0
+
+    package var lease: Int64 = 0
+
+    package var keys: Int64 = 0
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package init() {}
+}
+
+package nonisolated struct Format_JobState: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var run: UInt64 = 0
+
+  package var arguments: Data = Data()
+
+  package var revision: Int64 = 0
+
+  package var completedVersion: String = String()
+
+  package var isCancelled: Bool = false
+
+  package var isOutdated: Bool = false
+
+  package var failure: String = String()
+
+  package var findingCount: UInt64 = 0
+
+  package var findings: [Format_JobState.Finding] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Finding: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var key: Data = Data()
+
+    package var text: String = String()
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package init() {}
+}
+
+package nonisolated struct Format_TimerStep: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var timer: String {
+    get {_storage._timer}
+    set {_uniqueStorage()._timer = newValue}
+  }
+
+  package var state: Format_TimerStep.State {
+    get {_storage._state ?? Format_TimerStep.State()}
+    set {_uniqueStorage()._state = newValue}
+  }
+  /// Returns true if `state` has been explicitly set.
+  package var hasState: Bool {_storage._state != nil}
+  /// Clears the value of `state`. Subsequent reads from it will return its default value.
+  package mutating func clearState() {_uniqueStorage()._state = nil}
+
+  package var kind: Format_TimerStep.Kind {
+    get {_storage._kind}
+    set {_uniqueStorage()._kind = newValue}
+  }
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated enum Kind: SwiftProtobuf.Enum, Swift.CaseIterable {
+    package typealias RawValue = Int
+    case advance // = 0
+    case repair // = 1
+    case cancel // = 2
+    case UNRECOGNIZED(Int)
+
+    package init() {
+      self = .advance
+    }
+
+    package init?(rawValue: Int) {
+      switch rawValue {
+      case 0: self = .advance
+      case 1: self = .repair
+      case 2: self = .cancel
+      default: self = .UNRECOGNIZED(rawValue)
+      }
+    }
+
+    package var rawValue: Int {
+      switch self {
+      case .advance: return 0
+      case .repair: return 1
+      case .cancel: return 2
+      case .UNRECOGNIZED(let i): return i
+      }
+    }
+
+    // The compiler won't synthesize support with the UNRECOGNIZED case.
+    package static let allCases: [Format_TimerStep.Kind] = [
+      .advance,
+      .repair,
+      .cancel,
+    ]
+
+  }
 
   package nonisolated struct State: Sendable {
     // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -526,16 +710,31 @@ package nonisolated struct Format_TimerStep: Sendable {
     /// Clears the value of `cursor`. Subsequent reads from it will return its default value.
     package mutating func clearCursor() {self._cursor = nil}
 
+    package var version: String = String()
+
+    package var completedAt: Int64 = 0
+
+    /// Absent for a timer.
+    package var job: Format_JobState {
+      get {_job ?? Format_JobState()}
+      set {_job = newValue}
+    }
+    /// Returns true if `job` has been explicitly set.
+    package var hasJob: Bool {self._job != nil}
+    /// Clears the value of `job`. Subsequent reads from it will return its default value.
+    package mutating func clearJob() {self._job = nil}
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
 
     fileprivate var _cursor: Data? = nil
+    fileprivate var _job: Format_JobState? = nil
   }
 
   package init() {}
 
-  fileprivate var _state: Format_TimerStep.State? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Key "history" of bucket "meta".
@@ -873,6 +1072,70 @@ nonisolated extension Format_Authenticate: SwiftProtobuf.Message, SwiftProtobuf.
   }
 }
 
+nonisolated extension Format_PluginLogin: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PluginLogin"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}token\0\u{1}plugin\0\u{1}fingerprint\0\u{1}user\0\u{1}roles\0\u{1}expires\0\u{1}session\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.token) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.fingerprint) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.user) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.roles) }()
+      case 6: try { try decoder.decodeSingularDoubleField(value: &self._expires) }()
+      case 7: try { try decoder.decodeSingularBytesField(value: &self.session) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.token.isEmpty {
+      try visitor.visitSingularStringField(value: self.token, fieldNumber: 1)
+    }
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 2)
+    }
+    if !self.fingerprint.isEmpty {
+      try visitor.visitSingularStringField(value: self.fingerprint, fieldNumber: 3)
+    }
+    if !self.user.isEmpty {
+      try visitor.visitSingularStringField(value: self.user, fieldNumber: 4)
+    }
+    if !self.roles.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.roles, fieldNumber: 5)
+    }
+    try { if let v = self._expires {
+      try visitor.visitSingularDoubleField(value: v, fieldNumber: 6)
+    } }()
+    if !self.session.isEmpty {
+      try visitor.visitSingularBytesField(value: self.session, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_PluginLogin, rhs: Format_PluginLogin) -> Bool {
+    if lhs.token != rhs.token {return false}
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.fingerprint != rhs.fingerprint {return false}
+    if lhs.user != rhs.user {return false}
+    if lhs.roles != rhs.roles {return false}
+    if lhs._expires != rhs._expires {return false}
+    if lhs.session != rhs.session {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Format_PluginVote: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PluginVote"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}activation\0\u{1}member\0\u{1}rejection\0")
@@ -1173,7 +1436,7 @@ nonisolated extension Format_ImportPosition: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Additions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}reservation_milliseconds\0\u{3}is_retry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}reservation_milliseconds\0\u{3}is_retry\0\u{3}missed_by\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1188,6 +1451,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
       case 5: try { try decoder.decodeSingularMessageField(value: &self._timer) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.reservationMilliseconds) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.isRetry) }()
+      case 8: try { try decoder.decodeRepeatedStringField(value: &self.missedBy) }()
       default: break
       }
     }
@@ -1219,6 +1483,9 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     if self.isRetry != false {
       try visitor.visitSingularBoolField(value: self.isRetry, fieldNumber: 7)
     }
+    if !self.missedBy.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.missedBy, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1230,6 +1497,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     if lhs._timer != rhs._timer {return false}
     if lhs.reservationMilliseconds != rhs.reservationMilliseconds {return false}
     if lhs.isRetry != rhs.isRetry {return false}
+    if lhs.missedBy != rhs.missedBy {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1237,7 +1505,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
 
 nonisolated extension Format_Additions.Read: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Format_Additions.protoMessageName + ".Read"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}key\0\u{3}range_end\0\u{1}keys\0\u{1}number\0\u{1}value\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}key\0\u{3}range_end\0\u{1}keys\0\u{1}number\0\u{1}value\0\u{1}lease\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1251,6 +1519,7 @@ nonisolated extension Format_Additions.Read: SwiftProtobuf.Message, SwiftProtobu
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.keys) }()
       case 5: try { try decoder.decodeSingularInt64Field(value: &self.number) }()
       case 6: try { try decoder.decodeSingularBytesField(value: &self.value) }()
+      case 7: try { try decoder.decodeSingularInt64Field(value: &self.lease) }()
       default: break
       }
     }
@@ -1275,6 +1544,9 @@ nonisolated extension Format_Additions.Read: SwiftProtobuf.Message, SwiftProtobu
     if !self.value.isEmpty {
       try visitor.visitSingularBytesField(value: self.value, fieldNumber: 6)
     }
+    if self.lease != 0 {
+      try visitor.visitSingularInt64Field(value: self.lease, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1285,6 +1557,7 @@ nonisolated extension Format_Additions.Read: SwiftProtobuf.Message, SwiftProtobu
     if lhs.keys != rhs.keys {return false}
     if lhs.number != rhs.number {return false}
     if lhs.value != rhs.value {return false}
+    if lhs.lease != rhs.lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1292,7 +1565,7 @@ nonisolated extension Format_Additions.Read: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Format_Additions.protoMessageName + ".Write"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}author\0\u{1}path\0\u{1}put\0\u{1}delete\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}author\0\u{1}path\0\u{1}put\0\u{1}delete\0\u{1}cause\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1304,6 +1577,7 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
       case 3: try { try decoder.decodeSingularMessageField(value: &self._put) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._delete) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.cause) }()
       default: break
       }
     }
@@ -1326,6 +1600,9 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._delete {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    if !self.cause.isEmpty {
+      try visitor.visitSingularBytesField(value: self.cause, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1334,6 +1611,7 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
     if lhs.path != rhs.path {return false}
     if lhs._put != rhs._put {return false}
     if lhs._delete != rhs._delete {return false}
+    if lhs.cause != rhs.cause {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1381,7 +1659,7 @@ nonisolated extension Format_Additions.SharedLease: SwiftProtobuf.Message, Swift
 
 nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Lease"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}ttl\0\u{3}remaining_ttl\0\u{3}checkpointed_at\0\u{1}owner\0\u{3}is_shared\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}ttl\0\u{3}remaining_ttl\0\u{3}checkpointed_at\0\u{1}owner\0\u{3}is_shared\0\u{3}added_keys\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1395,6 +1673,7 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
       case 4: try { try decoder.decodeSingularInt64Field(value: &self._checkpointedAt) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.owner) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.isShared) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.addedKeys) }()
       default: break
       }
     }
@@ -1423,6 +1702,9 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
     if self.isShared != false {
       try visitor.visitSingularBoolField(value: self.isShared, fieldNumber: 6)
     }
+    if !self.addedKeys.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.addedKeys, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1433,6 +1715,42 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
     if lhs._checkpointedAt != rhs._checkpointedAt {return false}
     if lhs.owner != rhs.owner {return false}
     if lhs.isShared != rhs.isShared {return false}
+    if lhs.addedKeys != rhs.addedKeys {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_Lease.AddedKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_Lease.protoMessageName + ".AddedKey"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}cause\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.cause) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.cause.isEmpty {
+      try visitor.visitSingularBytesField(value: self.cause, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_Lease.AddedKey, rhs: Format_Lease.AddedKey) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.cause != rhs.cause {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1549,7 +1867,7 @@ nonisolated extension Format_ConfState: SwiftProtobuf.Message, SwiftProtobuf._Me
 
 nonisolated extension Format_Timers: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Timers"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}timers\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}timers\0\u{1}missed\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1558,6 +1876,7 @@ nonisolated extension Format_Timers: SwiftProtobuf.Message, SwiftProtobuf._Messa
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.timers) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.missed) }()
       default: break
       }
     }
@@ -1567,19 +1886,23 @@ nonisolated extension Format_Timers: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if !self.timers.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.timers, fieldNumber: 1)
     }
+    if !self.missed.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.missed, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_Timers, rhs: Format_Timers) -> Bool {
     if lhs.timers != rhs.timers {return false}
+    if lhs.missed != rhs.missed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
 }
 
-nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".TimerStep"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}timer\0\u{1}state\0")
+nonisolated extension Format_MissedEnds: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MissedEnds"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}plugin\0\u{1}count\0\u{1}recent\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1587,38 +1910,272 @@ nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._Me
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.timer) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._state) }()
+      case 1: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.count) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.recent) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.timer.isEmpty {
-      try visitor.visitSingularStringField(value: self.timer, fieldNumber: 1)
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 1)
     }
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
+    if self.count != 0 {
+      try visitor.visitSingularUInt64Field(value: self.count, fieldNumber: 2)
+    }
+    if !self.recent.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.recent, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Format_TimerStep, rhs: Format_TimerStep) -> Bool {
-    if lhs.timer != rhs.timer {return false}
-    if lhs._state != rhs._state {return false}
+  package static func ==(lhs: Format_MissedEnds, rhs: Format_MissedEnds) -> Bool {
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.count != rhs.count {return false}
+    if lhs.recent != rhs.recent {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
 }
 
+nonisolated extension Format_MissedEnds.End: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_MissedEnds.protoMessageName + ".End"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}lease\0\u{1}keys\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.lease) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.keys) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 1)
+    }
+    if self.lease != 0 {
+      try visitor.visitSingularInt64Field(value: self.lease, fieldNumber: 2)
+    }
+    if self.keys != 0 {
+      try visitor.visitSingularInt64Field(value: self.keys, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_MissedEnds.End, rhs: Format_MissedEnds.End) -> Bool {
+    if lhs.revision != rhs.revision {return false}
+    if lhs.lease != rhs.lease {return false}
+    if lhs.keys != rhs.keys {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_JobState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".JobState"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}run\0\u{1}arguments\0\u{1}revision\0\u{3}completed_version\0\u{3}is_cancelled\0\u{3}is_outdated\0\u{1}failure\0\u{3}finding_count\0\u{1}findings\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.run) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.arguments) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.completedVersion) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.isCancelled) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.isOutdated) }()
+      case 7: try { try decoder.decodeSingularStringField(value: &self.failure) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.findingCount) }()
+      case 9: try { try decoder.decodeRepeatedMessageField(value: &self.findings) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.run != 0 {
+      try visitor.visitSingularUInt64Field(value: self.run, fieldNumber: 1)
+    }
+    if !self.arguments.isEmpty {
+      try visitor.visitSingularBytesField(value: self.arguments, fieldNumber: 2)
+    }
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 3)
+    }
+    if !self.completedVersion.isEmpty {
+      try visitor.visitSingularStringField(value: self.completedVersion, fieldNumber: 4)
+    }
+    if self.isCancelled != false {
+      try visitor.visitSingularBoolField(value: self.isCancelled, fieldNumber: 5)
+    }
+    if self.isOutdated != false {
+      try visitor.visitSingularBoolField(value: self.isOutdated, fieldNumber: 6)
+    }
+    if !self.failure.isEmpty {
+      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 7)
+    }
+    if self.findingCount != 0 {
+      try visitor.visitSingularUInt64Field(value: self.findingCount, fieldNumber: 8)
+    }
+    if !self.findings.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.findings, fieldNumber: 9)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_JobState, rhs: Format_JobState) -> Bool {
+    if lhs.run != rhs.run {return false}
+    if lhs.arguments != rhs.arguments {return false}
+    if lhs.revision != rhs.revision {return false}
+    if lhs.completedVersion != rhs.completedVersion {return false}
+    if lhs.isCancelled != rhs.isCancelled {return false}
+    if lhs.isOutdated != rhs.isOutdated {return false}
+    if lhs.failure != rhs.failure {return false}
+    if lhs.findingCount != rhs.findingCount {return false}
+    if lhs.findings != rhs.findings {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_JobState.Finding: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_JobState.protoMessageName + ".Finding"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}text\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.text) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.text.isEmpty {
+      try visitor.visitSingularStringField(value: self.text, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_JobState.Finding, rhs: Format_JobState.Finding) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.text != rhs.text {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".TimerStep"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}timer\0\u{1}state\0\u{1}kind\0")
+
+  fileprivate class _StorageClass {
+    var _timer: String = String()
+    var _state: Format_TimerStep.State? = nil
+    var _kind: Format_TimerStep.Kind = .advance
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _timer = source._timer
+      _state = source._state
+      _kind = source._kind
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._timer) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 3: try { try decoder.decodeSingularEnumField(value: &_storage._kind) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._timer.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._timer, fieldNumber: 1)
+      }
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      if _storage._kind != .advance {
+        try visitor.visitSingularEnumField(value: _storage._kind, fieldNumber: 3)
+      }
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_TimerStep, rhs: Format_TimerStep) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._timer != rhs_storage._timer {return false}
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._kind != rhs_storage._kind {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_TimerStep.Kind: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ADVANCE\0\u{1}REPAIR\0\u{1}CANCEL\0")
+}
+
 nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Format_TimerStep.protoMessageName + ".State"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{3}started_at\0\u{1}steps\0\u{1}cursor\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{3}started_at\0\u{1}steps\0\u{1}cursor\0\u{1}version\0\u{3}completed_at\0\u{1}job\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1630,6 +2187,9 @@ nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.startedAt) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.steps) }()
       case 4: try { try decoder.decodeSingularBytesField(value: &self._cursor) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      case 6: try { try decoder.decodeSingularInt64Field(value: &self.completedAt) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._job) }()
       default: break
       }
     }
@@ -1652,6 +2212,15 @@ nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._cursor {
       try visitor.visitSingularBytesField(value: v, fieldNumber: 4)
     } }()
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 5)
+    }
+    if self.completedAt != 0 {
+      try visitor.visitSingularInt64Field(value: self.completedAt, fieldNumber: 6)
+    }
+    try { if let v = self._job {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1660,6 +2229,9 @@ nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtob
     if lhs.startedAt != rhs.startedAt {return false}
     if lhs.steps != rhs.steps {return false}
     if lhs._cursor != rhs._cursor {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.completedAt != rhs.completedAt {return false}
+    if lhs._job != rhs._job {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

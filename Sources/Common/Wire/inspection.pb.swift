@@ -32,7 +32,7 @@ package nonisolated struct Moonraftpb_DryRunRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// A put, a delete or a transaction.
+  /// A put, a delete or a transaction. A put of the key `moonraft:call/NAME` tries that procedure.
   package var request: Etcdserverpb_RequestOp {
     get {_request ?? Etcdserverpb_RequestOp()}
     set {_request = newValue}
@@ -81,6 +81,9 @@ package nonisolated struct Moonraftpb_DryRunResponse: Sendable {
 
   /// What each plugin has decided, also in the modes that clients do not notice. Only administrators get these.
   package var decisions: [Moonraftpb_DryRunDecision] = []
+
+  /// What a procedure would return, as JSON. Only administrators get it, because a procedure may reveal it only once.
+  package var result: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -134,6 +137,85 @@ package nonisolated struct Moonraftpb_DryRunDecision: Sendable {
 
   /// allow, deny, error, skipped, changed or would_deny
   package var verdict: String = String()
+
+  package var text: String = String()
+
+  /// Of an error: the calls in Lua that have led to it, innermost first.
+  package var traceback: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Moonraftpb_ScanRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The keys, as in a range. Empty for all keys.
+  package var key: Data = Data()
+
+  package var rangeEnd: Data = Data()
+
+  /// The id of a binding; empty for all of them.
+  package var plugin: String = String()
+
+  /// The caller that the hooks see; empty for an anonymous one.
+  package var user: String = String()
+
+  package var roles: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Moonraftpb_ScanResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var header: Etcdserverpb_ResponseHeader {
+    get {_header ?? Etcdserverpb_ResponseHeader()}
+    set {_header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  package var hasHeader: Bool {self._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  package mutating func clearHeader() {self._header = nil}
+
+  package var findings: [Moonraftpb_ScanFinding] = []
+
+  /// The keys of this page, and those of them whose verdict needs the time of a lease.
+  package var scanned: Int64 = 0
+
+  package var unknown: Int64 = 0
+
+  /// The key at which the next page begins; empty after the last page.
+  package var next: Data = Data()
+
+  /// The keys of the range after this page.
+  package var remaining: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _header: Etcdserverpb_ResponseHeader? = nil
+}
+
+/// A plugin would reject the put of a stored key, or would fail on it. Plugins count in every mode.
+package nonisolated struct Moonraftpb_ScanFinding: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var key: Data = Data()
+
+  package var plugin: String = String()
+
+  package var failed: Bool = false
 
   package var text: String = String()
 
@@ -417,6 +499,56 @@ package nonisolated struct Moonraftpb_AuditResponse: Sendable {
   fileprivate var _header: Etcdserverpb_ResponseHeader? = nil
 }
 
+package nonisolated struct Moonraftpb_PluginsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Asks for the latest failures instead of the plugins.
+  package var failures: Bool = false
+
+  /// Only the failures of this request.
+  package var requestID: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A script has raised an error or spent its budget.
+package nonisolated struct Moonraftpb_PluginFailure: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var requestID: String = String()
+
+  /// Milliseconds since 1970.
+  package var time: Int64 = 0
+
+  package var plugin: String = String()
+
+  package var version: String = String()
+
+  package var hook: String = String()
+
+  /// The call, and its procedure, timer, job or first key.
+  package var rpc: String = String()
+
+  package var subject: String = String()
+
+  package var user: String = String()
+
+  package var error: String = String()
+
+  /// The calls in Lua that have led to it, innermost first.
+  package var traceback: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Moonraftpb_PluginsResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -435,6 +567,9 @@ package nonisolated struct Moonraftpb_PluginsResponse: Sendable {
   package var plugins: Dictionary<String,String> = [:]
 
   package var problems: [Moonraftpb_MemberProblem] = []
+
+  /// Oldest first; at most 20 of each member.
+  package var failures: [Moonraftpb_PluginFailure] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -474,10 +609,10 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .audit(newValue)}
   }
 
-  package var plugins: SwiftProtobuf.Google_Protobuf_Empty {
+  package var plugins: Moonraftpb_PluginsRequest {
     get {
       if case .plugins(let v)? = query {return v}
-      return SwiftProtobuf.Google_Protobuf_Empty()
+      return Moonraftpb_PluginsRequest()
     }
     set {query = .plugins(newValue)}
   }
@@ -486,7 +621,7 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
     case audit(Moonraftpb_AuditRequest)
-    case plugins(SwiftProtobuf.Google_Protobuf_Empty)
+    case plugins(Moonraftpb_PluginsRequest)
 
   }
 
@@ -506,6 +641,8 @@ package nonisolated struct Moonraftpb_MemberReport: Sendable {
   package var plugins: String = String()
 
   package var problem: String = String()
+
+  package var failures: [Moonraftpb_PluginFailure] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -552,7 +689,7 @@ nonisolated extension Moonraftpb_DryRunRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_DryRunResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DryRunResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}code\0\u{1}message\0\u{1}succeeded\0\u{1}writes\0\u{3}more_writes\0\u{1}warnings\0\u{1}decisions\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}code\0\u{1}message\0\u{1}succeeded\0\u{1}writes\0\u{3}more_writes\0\u{1}warnings\0\u{1}decisions\0\u{1}result\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -568,6 +705,7 @@ nonisolated extension Moonraftpb_DryRunResponse: SwiftProtobuf.Message, SwiftPro
       case 6: try { try decoder.decodeSingularInt64Field(value: &self.moreWrites) }()
       case 7: try { try decoder.decodeRepeatedStringField(value: &self.warnings) }()
       case 8: try { try decoder.decodeRepeatedMessageField(value: &self.decisions) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.result) }()
       default: break
       }
     }
@@ -602,6 +740,9 @@ nonisolated extension Moonraftpb_DryRunResponse: SwiftProtobuf.Message, SwiftPro
     if !self.decisions.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.decisions, fieldNumber: 8)
     }
+    if !self.result.isEmpty {
+      try visitor.visitSingularStringField(value: self.result, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -614,6 +755,7 @@ nonisolated extension Moonraftpb_DryRunResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.moreWrites != rhs.moreWrites {return false}
     if lhs.warnings != rhs.warnings {return false}
     if lhs.decisions != rhs.decisions {return false}
+    if lhs.result != rhs.result {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -691,7 +833,7 @@ nonisolated extension Moonraftpb_DryRunWrite: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_DryRunDecision: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DryRunDecision"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}plugin\0\u{1}hook\0\u{1}verdict\0\u{1}text\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}plugin\0\u{1}hook\0\u{1}verdict\0\u{1}text\0\u{1}traceback\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -703,6 +845,7 @@ nonisolated extension Moonraftpb_DryRunDecision: SwiftProtobuf.Message, SwiftPro
       case 2: try { try decoder.decodeSingularStringField(value: &self.hook) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.verdict) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.text) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.traceback) }()
       default: break
       }
     }
@@ -721,6 +864,9 @@ nonisolated extension Moonraftpb_DryRunDecision: SwiftProtobuf.Message, SwiftPro
     if !self.text.isEmpty {
       try visitor.visitSingularStringField(value: self.text, fieldNumber: 4)
     }
+    if !self.traceback.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.traceback, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -728,6 +874,161 @@ nonisolated extension Moonraftpb_DryRunDecision: SwiftProtobuf.Message, SwiftPro
     if lhs.plugin != rhs.plugin {return false}
     if lhs.hook != rhs.hook {return false}
     if lhs.verdict != rhs.verdict {return false}
+    if lhs.text != rhs.text {return false}
+    if lhs.traceback != rhs.traceback {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ScanRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{3}range_end\0\u{1}plugin\0\u{1}user\0\u{1}roles\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.user) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.roles) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.rangeEnd.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rangeEnd, fieldNumber: 2)
+    }
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 3)
+    }
+    if !self.user.isEmpty {
+      try visitor.visitSingularStringField(value: self.user, fieldNumber: 4)
+    }
+    if !self.roles.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.roles, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ScanRequest, rhs: Moonraftpb_ScanRequest) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.rangeEnd != rhs.rangeEnd {return false}
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.user != rhs.user {return false}
+    if lhs.roles != rhs.roles {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ScanResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ScanResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}findings\0\u{1}scanned\0\u{1}unknown\0\u{1}next\0\u{1}remaining\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.findings) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.scanned) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.unknown) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.next) }()
+      case 6: try { try decoder.decodeSingularInt64Field(value: &self.remaining) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._header {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.findings.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.findings, fieldNumber: 2)
+    }
+    if self.scanned != 0 {
+      try visitor.visitSingularInt64Field(value: self.scanned, fieldNumber: 3)
+    }
+    if self.unknown != 0 {
+      try visitor.visitSingularInt64Field(value: self.unknown, fieldNumber: 4)
+    }
+    if !self.next.isEmpty {
+      try visitor.visitSingularBytesField(value: self.next, fieldNumber: 5)
+    }
+    if self.remaining != 0 {
+      try visitor.visitSingularInt64Field(value: self.remaining, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ScanResponse, rhs: Moonraftpb_ScanResponse) -> Bool {
+    if lhs._header != rhs._header {return false}
+    if lhs.findings != rhs.findings {return false}
+    if lhs.scanned != rhs.scanned {return false}
+    if lhs.unknown != rhs.unknown {return false}
+    if lhs.next != rhs.next {return false}
+    if lhs.remaining != rhs.remaining {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ScanFinding: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ScanFinding"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}plugin\0\u{1}failed\0\u{1}text\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.failed) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.text) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    }
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 2)
+    }
+    if self.failed != false {
+      try visitor.visitSingularBoolField(value: self.failed, fieldNumber: 3)
+    }
+    if !self.text.isEmpty {
+      try visitor.visitSingularStringField(value: self.text, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ScanFinding, rhs: Moonraftpb_ScanFinding) -> Bool {
+    if lhs.key != rhs.key {return false}
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.failed != rhs.failed {return false}
     if lhs.text != rhs.text {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
@@ -1263,9 +1564,119 @@ nonisolated extension Moonraftpb_AuditResponse: SwiftProtobuf.Message, SwiftProt
   }
 }
 
+nonisolated extension Moonraftpb_PluginsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PluginsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}failures\0\u{3}request_id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.failures) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.failures != false {
+      try visitor.visitSingularBoolField(value: self.failures, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_PluginsRequest, rhs: Moonraftpb_PluginsRequest) -> Bool {
+    if lhs.failures != rhs.failures {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_PluginFailure: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PluginFailure"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{1}time\0\u{1}plugin\0\u{1}version\0\u{1}hook\0\u{1}rpc\0\u{1}subject\0\u{1}user\0\u{1}error\0\u{1}traceback\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.hook) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.rpc) }()
+      case 7: try { try decoder.decodeSingularStringField(value: &self.subject) }()
+      case 8: try { try decoder.decodeSingularStringField(value: &self.user) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.error) }()
+      case 10: try { try decoder.decodeRepeatedStringField(value: &self.traceback) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 1)
+    }
+    if self.time != 0 {
+      try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 2)
+    }
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 3)
+    }
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 4)
+    }
+    if !self.hook.isEmpty {
+      try visitor.visitSingularStringField(value: self.hook, fieldNumber: 5)
+    }
+    if !self.rpc.isEmpty {
+      try visitor.visitSingularStringField(value: self.rpc, fieldNumber: 6)
+    }
+    if !self.subject.isEmpty {
+      try visitor.visitSingularStringField(value: self.subject, fieldNumber: 7)
+    }
+    if !self.user.isEmpty {
+      try visitor.visitSingularStringField(value: self.user, fieldNumber: 8)
+    }
+    if !self.error.isEmpty {
+      try visitor.visitSingularStringField(value: self.error, fieldNumber: 9)
+    }
+    if !self.traceback.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.traceback, fieldNumber: 10)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_PluginFailure, rhs: Moonraftpb_PluginFailure) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.time != rhs.time {return false}
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.hook != rhs.hook {return false}
+    if lhs.rpc != rhs.rpc {return false}
+    if lhs.subject != rhs.subject {return false}
+    if lhs.user != rhs.user {return false}
+    if lhs.error != rhs.error {return false}
+    if lhs.traceback != rhs.traceback {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Moonraftpb_PluginsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PluginsResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}plugins\0\u{1}problems\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}plugins\0\u{1}problems\0\u{1}failures\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1276,6 +1687,7 @@ nonisolated extension Moonraftpb_PluginsResponse: SwiftProtobuf.Message, SwiftPr
       case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
       case 2: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.plugins) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
+      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.failures) }()
       default: break
       }
     }
@@ -1295,6 +1707,9 @@ nonisolated extension Moonraftpb_PluginsResponse: SwiftProtobuf.Message, SwiftPr
     if !self.problems.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.problems, fieldNumber: 3)
     }
+    if !self.failures.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.failures, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1302,6 +1717,7 @@ nonisolated extension Moonraftpb_PluginsResponse: SwiftProtobuf.Message, SwiftPr
     if lhs._header != rhs._header {return false}
     if lhs.plugins != rhs.plugins {return false}
     if lhs.problems != rhs.problems {return false}
+    if lhs.failures != rhs.failures {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1366,7 +1782,7 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
         }
       }()
       case 2: try {
-        var v: SwiftProtobuf.Google_Protobuf_Empty?
+        var v: Moonraftpb_PluginsRequest?
         var hadOneofValue = false
         if let current = self.query {
           hadOneofValue = true
@@ -1411,7 +1827,7 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1423,6 +1839,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
       case 2: try { try decoder.decodeSingularBoolField(value: &self.more) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.plugins) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.failures) }()
       default: break
       }
     }
@@ -1441,6 +1858,9 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     if !self.problem.isEmpty {
       try visitor.visitSingularStringField(value: self.problem, fieldNumber: 4)
     }
+    if !self.failures.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.failures, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1449,6 +1869,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     if lhs.more != rhs.more {return false}
     if lhs.plugins != rhs.plugins {return false}
     if lhs.problem != rhs.problem {return false}
+    if lhs.failures != rhs.failures {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

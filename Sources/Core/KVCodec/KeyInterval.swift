@@ -10,12 +10,35 @@ package struct KeyInterval: Hashable, Sendable {
         to = rangeEnd == [0] ? nil : rangeEnd.isEmpty ? key + [0] : rangeEnd
     }
 
+    /// The keys that begin with a prefix.
+    package init(prefix: [UInt8]) { self.init(prefix.isEmpty ? [0] : prefix, KeyRange.prefixEnd(prefix)) }
+
+    /// The end in the form of a request.
+    package var rangeEnd: [UInt8] { to ?? [0] }
+
+    /// The keys that are in both; nil if there are none.
+    package func intersection(_ other: KeyInterval) -> KeyInterval? {
+        guard overlaps(other) else { return nil }
+        var common = self
+        if Self.precedes(from, other.from) { common.from = other.from }
+        if let end = other.to, endsAfter(end) { common.to = end }
+        return common
+    }
+
     package var isEmpty: Bool { !endsAfter(from) }
 
     package func contains(_ key: [UInt8]) -> Bool { !Self.precedes(key, from) && endsAfter(key) }
 
     package func overlaps(_ other: KeyInterval) -> Bool {
         endsAfter(other.from) && other.endsAfter(from) && !isEmpty && !other.isEmpty
+    }
+
+    /// The smallest interval that contains both.
+    package func joined(with other: KeyInterval) -> KeyInterval {
+        var joined = self
+        if Self.precedes(other.from, from) { joined.from = other.from }
+        if let to, other.endsAfter(to) { joined.to = other.to }
+        return joined
     }
 
     private func endsAfter(_ key: [UInt8]) -> Bool { to.map { Self.precedes(key, $0) } ?? true }

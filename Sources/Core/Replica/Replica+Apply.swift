@@ -45,6 +45,7 @@ extension Replica {
         }
         // Revocations were applied, so there is room for the next ones.
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }
+        if !contestedLeases.isEmpty { expireContestedLeases(now: now) }
     }
 
     /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
@@ -98,7 +99,15 @@ extension Replica {
         } else {
             report(result.effect, of: entry, by: queued?.proposal.waiter, now)
         }
-        guard let queued, let waiter = queued.proposal.waiter else { return }
+        for case .missed(let end, let plugins) in result.scriptEffects {
+            effects.logEvents.append(.keysEndedUnseen(end, plugins: plugins))
+        }
+        guard let queued else { return }
+        guard let waiter = queued.proposal.waiter else {
+            let isContested = result.error == .conflict || result.error == .pluginsChanged
+            if isContested, let lease = Command.leaseOfScriptedExpiry(entry.data) { contestedLeases.append(lease) }
+            return
+        }
         if now - queued.since >= configuration.slowProposalTime { reportSlow(queued, until: now) }
         let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {

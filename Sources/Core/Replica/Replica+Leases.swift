@@ -40,6 +40,28 @@ extension Replica {
         guard tendsLeases else { return }
         let expired = machine.expiredLeases(now: leaseClock.read(now), max: configuration.maxExpiredLeases)
         if expired.isEmpty { return }
+        guard followedKeys.isEmpty || machine.featureLevel < .version06 else { return expire(expired, now: now) }
         proposeOwn(expired.map { Command.leaseRevoke(id: $0, origin: .core) }, now: now)
+    }
+
+    /// Revokes expired leases while scripts follow keys (StateMachine/Additions/ScriptedExpiry.swift).
+    private func expire(_ leases: [Int64], areContested: Bool = false, now: Instant) {
+        var entries: [[UInt8]] = []
+        for id in leases {
+            switch machine.planExpiry(of: id, followedKeys, isContested: areContested, now: leaseClock.read(now)) {
+            case .propose(let entry): entries.append(entry)
+            case .runScripts(let followers, let milliseconds):
+                let lease = ExpiredLease(id: id, followers: followers, deadline: now + .milliseconds(milliseconds))
+                effects.expiredLeases.append(lease)
+            case nil: break
+            }
+        }
+        proposeOwn(entries, now: now)
+    }
+
+    /// Plans again for the leases whose revocations have met other keys or other plugins than expected.
+    func expireContestedLeases(now: Instant) {
+        if tendsLeases { expire(contestedLeases, areContested: true, now: now) }
+        contestedLeases = []
     }
 }

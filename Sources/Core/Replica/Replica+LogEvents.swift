@@ -13,7 +13,7 @@ extension Replica {
     func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: Instant) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
-            .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
+            .membershipChanged, .authenticated, .pluginsStored, .pluginLogin, .imported,
             .usersImported, .importEnded, .featureLevelUnsupported:
             break
         case .featureLevelRaised:

@@ -42,6 +42,8 @@ extension Replica {
     /// core and of other members.
     func obstacle(to entry: [UInt8]) -> NodeError? {
         guard serving.admits(entry) else { return .stopped }
+        // The host has needed time for the scripts. Another leader may have renewed the lease since.
+        if let lease = Command.leaseOfScriptedExpiry(entry), !machine.isExpiring(lease) { return .leaderChanged }
         return mayUse(Command.kind(of: entry)?.featureLevel ?? .oldest) ? nil : .notCapable
     }
 

@@ -72,6 +72,11 @@ package final class Replica {
     /// When leases need attention next; `.distantFuture` when nothing is planned.
     var leaseWake = Instant.distantFuture
 
+    /// The keys whose end scripts must see.
+    var followedKeys: [FollowedKeys] = []
+    /// Expired leases whose revocations this batch of entries has rejected.
+    var contestedLeases: [Int64] = []
+
     // Leadership.
     var leadership: Leadership
     /// Whether this leader has applied an entry of its current term.
@@ -222,6 +227,7 @@ package final class Replica {
         case .historyHashed(let job, let hash): historyHashed(job, hash: hash)
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: foundNoDamage(now)
+        case .followedKeys(let keys): followedKeys = keys
         case .wantedMembers(let wanted): want(wanted)
         case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)

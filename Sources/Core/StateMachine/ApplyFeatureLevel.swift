@@ -9,7 +9,7 @@ extension StateMachine {
         switch level {
         // No cluster is raised to the oldest level.
         case .version05: break
-        // The level only permits a command and an alarm. The state of an upgraded cluster is valid as it is.
+        // The level only permits new commands and fields. The state of an upgraded cluster is valid as it is.
         case .version06: break
         }
     }

@@ -94,15 +94,11 @@ extension StateMachine {
     /// The leases that expire next, at most `limit`. Nil unless this member is the leader.
     package func nextLeases(_ limit: Int, now: LeaseTime) -> [EndingLease]? { lessor.next(limit, now: now) }
 
-    /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
-    package func leaseKeys(_ id: Int64, atMost limit: Int) -> LeaseKeys? {
-        lessor.keys(of: id, atMost: limit)
-    }
-
     /// The ids of all leases, by expiry, then in the order of their grants.
     package func leaseIDs() -> [Int64] { lessor.idsByExpiry }
 
-    /// The same for a user. As in etcd, the user must have permission to read every key of every lease.
+    /// The same for a user. As in etcd, the user must have permission to read every key of every lease. Keys that scripts
+    /// have attached do not count.
     ///
     /// - Parameter user: nil while authentication is off.
     /// - Returns: nil without that permission.
@@ -112,7 +108,7 @@ extension StateMachine {
         let mayRead =
             permissions.isRoot
             || lessor.leases.values.allSatisfy { lease in
-                lease.keys.allSatisfy { key in key.bytes.withUnsafeBytes { permissions.allows(.read, key: $0) } }
+                lease.keys.allSatisfy { lease.causes[$0] != nil || permissions.allows(.read, $0) }
             }
         return mayRead ? leaseIDs() : nil
     }

@@ -10,7 +10,7 @@ package struct ApplyResult: Sendable {
     /// binding, without it all were advisory.
     package var unmet: [Int] {
         get { details?.unmet ?? [] }
-        set { details = Details(unmet: newValue, body: body, effect: effect) }
+        set { details = Details(unmet: newValue, body: body, effect: effect, scriptEffects: scriptEffects) }
     }
     /// The store's revision after the command, for the header of the response.
     package var revision: Int64
@@ -21,7 +21,12 @@ package struct ApplyResult: Sendable {
     /// Any other change, for the event bus and the log.
     package var effect: ApplyEffect {
         get { details?.effect ?? ApplyEffect.none }
-        set { details = Details(unmet: unmet, body: body, effect: newValue) }
+        set { details = Details(unmet: unmet, body: body, effect: newValue, scriptEffects: scriptEffects) }
+    }
+    /// What the additions of plugins have caused besides their writes.
+    package var scriptEffects: [ScriptEffect] {
+        get { details?.scriptEffects ?? [] }
+        set { details = Details(unmet: unmet, body: body, effect: effect, scriptEffects: newValue) }
     }
 
     /// Nil for a plain put. A result is copied several times on its way to the client, and each copy counts every
@@ -32,11 +37,13 @@ package struct ApplyResult: Sendable {
         let unmet: [Int]
         let body: [UInt8]
         let effect: ApplyEffect
+        let scriptEffects: [ScriptEffect]
 
-        init(unmet: [Int], body: [UInt8], effect: ApplyEffect) {
+        init(unmet: [Int], body: [UInt8], effect: ApplyEffect, scriptEffects: [ScriptEffect] = []) {
             self.unmet = unmet
             self.body = body
             self.effect = effect
+            self.scriptEffects = scriptEffects
         }
     }
 
@@ -85,9 +92,17 @@ package enum ApplyEffect: Equatable, Sendable {
     indirect case pluginsProposed(PluginActivation)
     /// An activation has ended. Unless it has a failure reason, its set is active for all entries that follow.
     indirect case pluginsDecided(PluginActivation)
-    /// A timer of a plugin has taken a step.
-    case timerAdvanced
-    indirect case contention(Contention)
+    /// A plugin has accepted a password. All members accept the token from now on.
+    indirect case pluginLogin(PluginLogin)
     /// A user has logged in. All members accept the token from now on.
     indirect case authenticated(user: AuthName, token: String)
+}
+
+/// What the additions of a command cause. The command has an effect of its own too.
+package enum ScriptEffect: Equatable, Sendable {
+    /// A timer or a job has taken a step.
+    case timerAdvanced
+    case contention(Contention)
+    /// Keys have ended without the writes of these plugins.
+    case missed(MissedEnds.End, plugins: [String])
 }

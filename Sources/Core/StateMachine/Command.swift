@@ -30,6 +30,7 @@
 //   30        ImportStep
 //   33        BeginHistory
 //   34        RaiseFeatureLevel
+//   35        PluginLogin
 //
 // An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -87,6 +88,7 @@ package enum Command {
         case importData = 30
         case beginHistory = 33
         case raiseFeatureLevel = 34
+        case pluginLogin = 35
 
         /// The level that the cluster must have before this command enters its log.
         package var featureLevel: FeatureLevel {
@@ -96,7 +98,7 @@ package enum Command {
                 .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission,
                 .authenticate, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData:
                 .version05
-            case .beginHistory, .raiseFeatureLevel: .version06
+            case .beginHistory, .raiseFeatureLevel, .pluginLogin: .version06
             }
         }
     }
@@ -233,6 +235,14 @@ package enum Command {
     /// The kind of an entry's command; nil when this version does not know it.
     package static func kind(of entry: [UInt8]) -> Kind? {
         entry.count >= headerSize ? Kind(rawValue: entry[1]) : nil
+    }
+
+    /// The lease of an expiry that scripts may have seen; nil for every other entry.
+    package static func leaseOfScriptedExpiry(_ entry: [UInt8]) -> Int64? {
+        guard kind(of: entry) == .leaseRevoke, origin(of: entry) == .core, entry[3] & additionsFlag != 0 else {
+            return nil
+        }
+        return entry.withUnsafeBytes { try? NumberFields(try parse($0).body)[1] }
     }
 
     /// Who created an entry's command; nil when this version does not know it.

@@ -1,7 +1,9 @@
 // A lease. Its id, TTL, last checkpoint and keys are replicated. Only the leader uses the rest: when the lease
 // expires, and what was proposed about it.
 
+import MoonraftFormats
 import MoonraftKVCodec
+import MoonraftWire
 
 final class Lease {
     let id: Int64
@@ -20,6 +22,8 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<LeaseKey> = []
+    /// The keys among them that scripts have attached, each with its cause (``AddedWrite/cause``).
+    var causes: [LeaseKey: [UInt8]] = [:]
     /// A user who was last found to have write permission for all keys, at this auth revision. It avoids checking every
     /// key for each key that the user adds.
     var writer: (user: AuthName, authRevision: UInt64)?
@@ -51,12 +55,21 @@ final class Lease {
         self.checkpointedAt = checkpointedAt
     }
 
-    /// Called when the owner is deleted.
+    /// Called when the owner is deleted, or loses its permission for a key.
     func disown() { owner = "" }
 
+    /// The keys that a user must be allowed to write in order to use the lease. No permission covers a key that a script has
+    /// attached, so its cause stands in for it.
+    var guardedKeys: Set<LeaseKey> {
+        if causes.isEmpty { return keys }
+        return keys.subtracting(causes.keys).union(causes.values.lazy.filter { !$0.isEmpty }.map(LeaseKey.init(bytes:)))
+    }
+
     /// The keys in ascending order.
-    var sortedKeys: [[UInt8]] {
-        let keys = keys.map(\.bytes)
+    var sortedKeys: [[UInt8]] { Self.sorted(keys) }
+
+    static func sorted(_ unordered: some Collection<LeaseKey>) -> [[UInt8]] {
+        let keys = unordered.map(\.bytes)
         guard keys.count > 1 else { return keys }
         // Comparing arrays is slow. The eight bytes after the common prefix decide most comparisons.
         var shared = keys[0].count
@@ -77,9 +90,8 @@ final class Lease {
     var listedKeys: [[UInt8]] { keys.count <= Self.maxSortedForClients ? sortedKeys : keys.map(\.bytes) }
     private static let maxSortedForClients = 1_000
 
-    /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, `checkpointedAt` as field 4,
-    /// `owner` as field 5 and `isShared` as field 6. A checkpoint always has field 4, also when it is 0. Version 0.2
-    /// writes checkpoints without it.
+    /// The value in bucket `lease`: the message `Lease` of proto/formats/state.proto. A checkpoint always has field 4, also
+    /// when it is 0. Version 0.2 writes checkpoints without it.
     var record: [UInt8] {
         var writer = ByteWriter(capacity: 32)
         writer.int64(1, id)
@@ -91,6 +103,12 @@ final class Lease {
         }
         writer.string(5, owner.text)
         writer.bool(6, isShared)
+        for key in Self.sorted(causes.keys) {
+            writer.nested(7) {
+                $0.data(1, key)
+                $0.data(2, causes[LeaseKey(bytes: key)] ?? [])
+            }
+        }
         return writer.bytes
     }
 }
@@ -104,6 +122,7 @@ struct LeaseRecord {
     var checkpointedAt: Int64?
     var owner: AuthName = ""
     var isShared = false
+    var causes: [LeaseKey: [UInt8]] = [:]
 
     /// - Throws: `malformed` also for id 0.
     init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
@@ -115,6 +134,9 @@ struct LeaseRecord {
             case 4: checkpointedAt = try reader.int64(tag)
             case 5: owner = AuthName(try reader.text(tag))
             case 6: isShared = try reader.bool(tag)
+            case 7:
+                guard let added = try? Format_Lease.AddedKey(decoding: try reader.slice(tag)) else { throw .truncated }
+                causes[LeaseKey(bytes: Array(added.key))] = Array(added.cause)
             default: try reader.skip(tag)
             }
         }
@@ -127,6 +149,8 @@ struct LeaseKey: Hashable {
     let bytes: [UInt8]
 
     init(_ bytes: UnsafeRawBufferPointer) { self.bytes = [UInt8](bytes) }
+
+    init(bytes: [UInt8]) { self.bytes = bytes }
 
     func hash(into hasher: inout Hasher) {
         bytes.withUnsafeBytes { hasher.combine(bytes: $0) }

@@ -70,15 +70,6 @@ extension Lessor {
 
     private static var maxNextVisits: Int { 256 }
 
-    /// Nil when the lease does not exist.
-    func keys(of id: Int64, atMost limit: Int) -> LeaseKeys? {
-        guard let lease = lease(id) else { return nil }
-        if lease.keys.count <= limit { return LeaseKeys(count: lease.keys.count, keys: lease.sortedKeys) }
-        let order: (LeaseKey, LeaseKey) -> Bool = { $0.bytes.lexicographicallyPrecedes($1.bytes) }
-        let ends = [lease.keys.min(by: order), lease.keys.max(by: order)]
-        return LeaseKeys(count: lease.keys.count, keys: ends.compactMap { $0?.bytes })
-    }
-
     /// Expired leases whose revocation must be proposed now. Leases whose earlier revocation was not applied come
     /// first, then the others by expiry. Returns at most `limit` leases and respects the limit of revocations in
     /// progress; call it again when some have been applied.
@@ -87,7 +78,7 @@ extension Lessor {
         var found: [Int64] = []
         var visits = 0
         while found.count < limit, let lease = nextRetry(now: now) ?? nextExpired(now: now, &visits) {
-            queueRetry(lease, now: now)
+            queueRetry(lease, at: now.adding(milliseconds: configuration.leaseRevokeRetryMilliseconds))
             found.append(lease.id)
         }
         return found
@@ -107,8 +98,8 @@ extension Lessor {
         expiries.insert(LeaseDeadline(time: time, id: lease.id))
     }
 
-    private func queueRetry(_ lease: Lease, now: LeaseTime) {
-        let time = now.adding(milliseconds: configuration.leaseRevokeRetryMilliseconds)
+    /// Replaces an earlier retry of the lease.
+    func queueRetry(_ lease: Lease, at time: LeaseTime) {
         lease.queuedAt = time
         retries.insert(LeaseDeadline(time: time, id: lease.id))
     }
@@ -157,13 +148,6 @@ package enum LeaseRenewal: Equatable, Sendable {
     case expired
     /// This member is not the leader, so it cannot renew leases.
     case notLeader
-}
-
-/// The keys of a lease.
-package struct LeaseKeys: Equatable, Sendable {
-    package var count: Int
-    /// Ascending. Only the first and the last key when there are more than requested.
-    package var keys: [[UInt8]]
 }
 
 /// A lease that expires soon unless it is renewed.

@@ -79,9 +79,9 @@ final class Lessor {
         return ttl
     }
 
-    /// Leaves the leases of a deleted user without an owner.
-    func disown(_ user: AuthName) {
-        for lease in leases.values where lease.owner == user {
+    /// Leaves these leases without an owner.
+    func disown(where isLost: (Lease) -> Bool) {
+        for lease in leases.values where !lease.owner.isEmpty && isLost(lease) {
             lease.disown()
             changed.insert(lease.id)
         }
@@ -119,7 +119,18 @@ final class Lessor {
     }
 
     func detach(_ key: UnsafeRawBufferPointer, from id: Int64) {
-        leases[id]?.keys.remove(LeaseKey(key))
+        guard let lease = leases[id] else { return }
+        let key = LeaseKey(key)
+        lease.keys.remove(key)
+        if !lease.causes.isEmpty, lease.causes.removeValue(forKey: key) != nil { changed.insert(id) }
+    }
+
+    /// Records that a script attaches a key. A key that is on the lease already stays what it is.
+    func noteCause(of write: AddedWrite) {
+        let key = LeaseKey(bytes: write.key)
+        guard let lease = leases[write.lease], !lease.isShared, !lease.keys.contains(key) else { return }
+        lease.causes[key] = write.cause
+        changed.insert(lease.id)
     }
 
     /// Adds a lease read from the backend. `attach` adds its keys afterwards.
@@ -134,6 +145,7 @@ final class Lessor {
             id: record.id, ttlSeconds: ttl, owner: record.owner, isShared: record.isShared, serial: nextSerial(),
             remainingSeconds: min(max(record.remainingSeconds, 0), ttl),
             checkpointedAt: min(max(record.checkpointedAt ?? clock, 0), clock))
+        leases[record.id]?.causes = record.causes
         if record.remainingSeconds > 0, record.checkpointedAt == nil { changed.insert(record.id) }
     }
 

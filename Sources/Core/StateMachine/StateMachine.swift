@@ -33,7 +33,7 @@ package final class StateMachine {
     package let appliedAuth = AppliedAuth()
     /// The plugins that all members share.
     package internal(set) var plugins = PluginState()
-    /// How far the timers of plugins have come.
+    /// How far the timers and jobs of plugins have come, and what their scripts have missed.
     package internal(set) var timers = TimerTable()
     /// Set while a command with additions is carried out.
     var openAdditions: OpenAdditions?
@@ -153,7 +153,7 @@ package final class StateMachine {
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
             .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
             try applyAuth(command.kind, command.body)
-        case .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude:
+        case .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .pluginLogin:
             try applyPlugins(command.kind, command.body)
         }
     }

@@ -29,6 +29,8 @@ package struct StateMachineConfiguration: Sendable {
     package var outstandingLeaseRevokes = 2000
     /// An expired lease is returned again if its revocation has not been applied after this time.
     package var leaseRevokeRetryMilliseconds: Int64 = 3000
+    /// How long scripts can delay the end of keys that they cannot forbid.
+    package static let maxScriptDelayMilliseconds: Int64 = 5000
     /// Longest time between two updates of the lease clock while a checkpoint depends on it.
     package var leaseCheckpointIntervalMilliseconds: Int64 = 300_000
     /// The maximum number of leases in one checkpoint command.

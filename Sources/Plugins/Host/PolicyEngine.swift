@@ -1,5 +1,6 @@
-// The plugins of a node: the loaded set, the plugin thread, the thread that checks passwords, and the tokens.
+// The plugins of a node: the loaded set, the plugin thread, and the thread that checks passwords.
 
+import FoundationEssentials
 import Logging
 import MoonraftBase
 import MoonraftMVCC
@@ -8,6 +9,7 @@ import MoonraftPluginRuntime
 import MoonraftReplica
 import MoonraftRPC
 import MoonraftText
+import MoonraftWire
 import NIOCore
 import Synchronization
 
@@ -24,7 +26,9 @@ package final class PolicyEngine: Sendable {
     package let holder: PluginSetHolder
     package let thread: PluginThread
     package let worker: CredentialWorker
-    package let tokens = TokenTable()
+    package let failures = RecentFailures()
+    /// Called on any thread when another set is in use. It must not block.
+    package let changeHandler = Mutex<(@Sendable () -> Void)?>(nil)
     package let decisions = RecentDecisions()
     /// The activation whose plugins evaluate requests on this member. If it is not loaded yet, requests wait.
     package let required = Atomic<UInt64>(0)
@@ -79,6 +83,7 @@ package final class PolicyEngine: Sendable {
         } catch {
             logger.warning("the ages of keys start anew", metadata: ["reason": "\(error)"])
         }
+        node.follow(holder.current.followedKeys)
         try thread.start(holder.current)
         try worker.start(holder.current, node, times)
         // Request hooks depend on both, so a stalled disk must not stop them.
@@ -183,10 +188,11 @@ package final class PolicyEngine: Sendable {
         let isInUse = holder.replace(loaded.set, since: loaded.generation) {
             first()
             spareChains.withLock { $0 = loaded.chains }
+            node.follow(loaded.set.followedKeys)
         }
         guard isInUse else { return false }
         worker.replace(loaded.set)
-        tokens.removeAll()
+        changeHandler.withLock { $0 }?()
         return true
     }
 
@@ -220,29 +226,25 @@ package final class PolicyEngine: Sendable {
         return "[\(rows.joined(separator: ","))]"
     }
 
-    /// The field `scripts` of a plugin that has procedures or timers.
+    /// The fields `status` and `scripts` of a plugin. It has the latter only if it has procedures, timers or jobs.
     private func scriptsJSON(_ plugin: LoadedPlugin) -> String {
-        func row(_ kind: String, _ name: String, times: [(String, Int64?)] = []) -> String {
-            var fields = [("kind", kind), ("name", name), ("help", plugin.manifest.help["\(kind)s.\(name)"] ?? "")]
-            for case (let field, let time?) in times {
-                fields.append((field, Timestamp.rfc3339(Double(time) / 1000) ?? ""))
-            }
-            return "{" + fields.map { "\"\($0)\":\($1.quotedForJSON)" }.joined(separator: ",") + "}"
+        func field(_ name: String, _ value: some Encodable) -> String {
+            let encoder = JSONEncoder()
+            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+            return (try? encoder.encode(value)).map { ",\"\(name)\":" + String(decoding: $0, as: UTF8.self) } ?? ""
         }
-        var rows = plugin.shadowOf == nil ? plugin.manifest.procedures.map { row("procedure", $0) } : []
-        for (name, schedule) in plugin.timers.sorted(by: { $0.key < $1.key }) {
-            let state = node.status.timers.withLock { $0["\(plugin.id)/\(name)"] }
-            let last = state.flatMap { $0.steps > 0 ? $0.startedAt : nil }
-            rows.append(row("timer", name, times: [("last_run", last), ("due", state.flatMap(schedule.due))]))
-        }
-        return rows.isEmpty ? "" : ",\"scripts\":[\(rows.joined(separator: ","))]"
+        let table = node.status.timers.withLock { $0 }
+        let scripts = ScriptStatus.all(of: plugin, table, node.store)
+        return field("status", HookStatus(plugin, table)) + (scripts.isEmpty ? "" : field("scripts", scripts))
     }
 
     /// Whether this member binds plugins in its own configuration.
     package var hasOwnBindings: Bool { !holder.current.own.isEmpty }
 
-    /// The packages of those plugins.
-    package var ownPackages: [PluginPackage] { holder.current.own.map(\.package) }
+    /// The packages of those plugins, and their libraries.
+    package var ownPackages: [PluginPackage] {
+        holder.current.own.flatMap { [$0.package] + $0.libraries.map(\.package) }
+    }
 
     /// Why requests that need an audit record are rejected; nil if they are not.
     package var auditProblem: String? { holder.current.holdsRequestsForRecords ? thread.watchdog.auditProblem : nil }
@@ -268,7 +270,8 @@ package final class PolicyEngine: Sendable {
             statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : thread.watchdog.busyTime.inSeconds
             return PolicyMetrics.text(
                 holder.current, statistics, required: required.load(ordering: .relaxed),
-                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed))
+                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed),
+                timers: node.status.timers.withLock { $0 })
         }
     }
 }

@@ -2,12 +2,14 @@
 
 import MoonraftMetrics
 import MoonraftPluginRuntime
+import MoonraftStateMachine
 
 /// Builds the plugins' part of a scrape.
 enum PolicyMetrics {
     /// - Parameter required: the activation of the cluster's plugins that this member needs.
     static func text(
-        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64, conflicts: UInt64
+        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64, conflicts: UInt64,
+        timers: TimerTable
     ) -> String {
         var out = Exposition()
         if set.isEmpty && required == 0 { return "" }
@@ -24,6 +26,7 @@ enum PolicyMetrics {
         out.single(
             "moonraft_plugin_conflicts_total", .counter,
             "Requests that were evaluated again because keys had changed since a script read them.", Double(conflicts))
+        appendRuns(set, timers, to: &out)
         for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(
@@ -65,6 +68,31 @@ enum PolicyMetrics {
             Double($0.gaps)
         }
         return out.text
+    }
+
+    /// The metrics of the replicated state. They are the same on all members.
+    private static func appendRuns(_ set: PluginSet, _ timers: TimerTable, to out: inout Exposition) {
+        let followers = set.followedKeys.map(\.plugin)
+        if !followers.isEmpty {
+            let name = "moonraft_plugin_missed_ends"
+            out.family(
+                name, .gauge, "How often keys have ended without the plugin's writes since a job last repaired that.")
+            for id in followers { out.sample(name, labels: [("plugin", id)], Double(timers.missed[id]?.count ?? 0)) }
+        }
+        let jobs = set.plugins.flatMap { plugin in plugin.jobs.keys.sorted().map { (plugin: plugin.id, name: $0) } }
+        if jobs.isEmpty { return }
+        func gauge(_ name: String, _ help: String, _ value: (TimerState?) -> Double) {
+            out.family(name, .gauge, help)
+            for job in jobs {
+                out.sample(
+                    name, labels: [("plugin", job.plugin), ("name", job.name)],
+                    value(timers["\(job.plugin)/\(job.name)"]))
+            }
+        }
+        gauge("moonraft_plugin_job_running", "1 while a job runs.") { $0?.cursor == nil ? 0 : 1 }
+        gauge("moonraft_plugin_job_findings", "Keys that the last run of a job has reported.") {
+            Double($0?.job?.findingCount ?? 0)
+        }
     }
 
     private static func append(_ family: MetricFamily, to out: inout Exposition) {

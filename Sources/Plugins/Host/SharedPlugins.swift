@@ -226,14 +226,17 @@ package final class SharedPlugins: Sendable {
                 // of an error must block neither a rollback nor a set that keeps its package.
                 let proven = ([cluster.active] + cluster.history).flatMap { cluster.sets[$0]?.packages ?? [] }
                 tested.formUnion(proven.map(\.digest))
-                for package in shared.allPackages where !tested.contains(package.digest) {
-                    let failures = try PluginTestRunner.run(package, in: directory).failures
+                for package in shared.allPackages {
+                    // A new version of a library can break the plugins that require it.
+                    let libraries = try shared.libraries(of: try PluginManifest(package)).map(\.package)
+                    if (libraries + [package]).allSatisfy({ tested.contains($0.digest) }) { continue }
+                    let failures = try PluginTestRunner.run(package, libraries: libraries, in: directory).failures
                     if let first = failures.first {
                         return "\(failures.count) tests of \(package.name) fail, first \"\(first.name)\": "
                             + (first.failure ?? "")
                     }
-                    tested.insert(package.digest)
                 }
+                tested.formUnion(shared.allPackages.map(\.digest))
                 owner.state.withLock { state in
                     // The activation may have ended while this member was busy.
                     if state.cluster.pending?.id == pending.id { state.prepared = loaded }

@@ -64,7 +64,7 @@ package enum LuaTypes {
         ---@field user string?
         ---@field roles string[]
         ---@field peer string?
-        ---@field source "none"|"plugin"|"core"|"timer"
+        ---@field source "none"|"plugin"|"core"|"timer"|"member"
 
         """
 
@@ -105,7 +105,7 @@ package enum LuaTypes {
         "rec": requestFields + operationFields + identityFields
             + RecordField.all.map { "---@field \($0.name) \($0.luaType)\n" }.joined(),
         "cred": """
-        ---@field kind "password"|"token"
+        ---@field kind "password"|"token"|"session"
         ---@field user string?
         ---@field password moonraft.secret?
         ---@field token moonraft.secret?
@@ -155,14 +155,18 @@ package enum LuaTypes {
         ---@field metrics_collect? fun()
         ---@field health? fun(): boolean?, string?
         ---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.procedure_code?>
-        ---@field timers? table<string, fun(run: {time: number, step: integer, cursor: string?}): string?>
+        ---@field timers? table<string, fun(run: moonraft.run): string?>
+        ---@field jobs? table<string, fun(run: moonraft.job_run): string?>
 
         ---@alias moonraft.code \(names(RPCCode.ofAdmissionHooks.map(\.luaName)))
         ---@alias moonraft.procedure_code \(names(RPCCode.ofProcedures.map(\.luaName)))
         ---@alias moonraft.rpc \(names(RPCKind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.kind \(names(PluginOp.Kind.allCases.map { "\($0.name)" }))
-        ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
-        ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
+        ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?}
+        ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
+        ---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}[]}
+        ---@alias moonraft.read_options {tracked: boolean?, revision: integer?}
+        ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?, tracked: boolean?, revision: integer?}
         ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
         ---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
         ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
@@ -220,10 +224,11 @@ package enum LuaTypes {
         ---@field write fun(self: self, req: table, id: table?): table
         ---@field call fun(self: self, name: string, args: any, id: table?): table
         ---@field timer fun(self: self, name: string): table
+        ---@field job fun(self: self, name: string, args: any): table
         ---@field kv_get fun(self: self, key: string): string?
         ---@field kv_put fun(self: self, key: string, value: string, lease: integer?)
         ---@field kv_delete fun(self: self, key: string)
-        ---@field advance fun(self: self, seconds: number)
+        ---@field advance fun(self: self, seconds: number): table[]
 
         ---The binding that runs.
         ---@type {id: string, name: string, version: string, vm: "request"|"worker"|"events"}

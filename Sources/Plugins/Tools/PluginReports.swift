@@ -54,6 +54,8 @@ package enum PluginReports {
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",
         ]
+        if manifest.isLibrary { lines.append("  library       other plugins can require it") }
+        if !manifest.libraries.isEmpty { lines.append("  requires      \(list(manifest.libraries))") }
         if !manifest.writes.isEmpty {
             lines.append("  writes        \(list(manifest.writes.map { HookScope.shown($0).quotedForJSON }))")
         }

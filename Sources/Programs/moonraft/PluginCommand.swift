@@ -19,6 +19,7 @@ struct PluginCommand: CommandGroup {
     /// The commands that only `moonctl plugin` has.
     static let clusterCommands = [
         "push", "promote", "drop", "diff", "activate", "rollback", "deactivate", "list", "bound", "status", "reload",
+        "run", "errors",
     ]
 }
 
@@ -117,7 +118,8 @@ struct PluginScanCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scan",
         abstract: "Show which keys a policy would reject now.",
-        usage: "\(Moonraft.typedName) plugin scan [<options>] <directory> [<file>] [<settings> ...]")
+        usage: "\(Moonraft.typedName) plugin scan [<options>] <directory> [<file>] [<settings> ...]",
+        discussion: "'moonctl plugin scan --live' reads a running cluster instead of a file.")
 
     @OptionGroup var options: PolicyTrialOptions
 

@@ -128,8 +128,9 @@ struct PolicyTrialRun {
             warn("note: the policy only applies to some callers; name one with --as-user and --as-roles")
         }
         if isScan {
+            trial.assumesAddedWrites = true
             view.forEachKey(by: options.identity) { ask(trial, $0) }
-            for step in trial.timerSteps { ask(trial, step) }
+            for step in trial.firstSteps { ask(trial, step) }
         } else {
             history.forEachRequest(by: options.identity) { ask(trial, $0) }
         }

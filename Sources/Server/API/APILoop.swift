@@ -18,6 +18,7 @@ final class APILoop {
     private let plugins: PluginService
     private let inspection: InspectionService
     private let timers: TimerService?
+    private let expiries: ExpiryService?
     private let console: ConsoleFeed?
 
     /// - Parameter console: nil while the console is switched off.
@@ -42,6 +43,7 @@ final class APILoop {
         plugins = PluginService(context, admin)
         inspection = InspectionService(context, rangeThread, reporter)
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
+        expiries = context.loop.index == 0 && gate != nil ? ExpiryService(path) : nil
         context.loop.availability = { [status = context.status] in
             ServerLoop.Availability(
                 isAvailable: status.serving.level != .nothing, outages: status.outages.load(ordering: .relaxed))
@@ -131,6 +133,8 @@ final class APILoop {
         case .pluginGetPiece: path.administrative(plugins.getPiece)
         case .pluginStatus: path.administrative(plugins.status)
         case .pluginReload: path.administrative(auditsItself: plugins.canReload, plugins.reload)
+        case .pluginRunJob: path.administrative(JobCall.serve)
+        case .scan: path.administrative(ScanCall.serve)
         case .call: path.unary(ProcedureService.call)
         case .importData: path.unary(Migration.step)
         case .dryRun: path.unary(DryRunCall.serve)

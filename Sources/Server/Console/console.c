@@ -84,6 +84,9 @@ static const unsigned char protobuf_js[] = {
 static const unsigned char replace_js[] = {
 #embed "pages/replace.js"
 };
+static const unsigned char scan_js[] = {
+#embed "pages/scan.js"
+};
 static const unsigned char usage_js[] = {
 #embed "pages/usage.js"
 };
@@ -130,6 +133,7 @@ static const struct moonraft_console_file files[] = {
     PAGE("plugins.js", "text/javascript", plugins_js),
     PAGE("protobuf.js", "text/javascript", protobuf_js),
     PAGE("replace.js", "text/javascript", replace_js),
+    PAGE("scan.js", "text/javascript", scan_js),
     PAGE("usage.js", "text/javascript", usage_js),
     PAGE("users.js", "text/javascript", users_js),
     PAGE("value.js", "text/javascript", value_js),

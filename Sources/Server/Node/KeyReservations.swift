@@ -3,7 +3,8 @@
 // The leader learns of each commit first, so its scripts would win every conflict, and the clients of a follower would
 // wait until their deadline. Therefore an entry that loses a conflict reserves the keys that it has read. All members see
 // the same losses in the same order. Each holds back its younger writes to these keys until the loser's retry has been
-// applied, or until the reservation expires.
+// applied, or until the reservation expires. After a first loss, only writes of scripts that have read something wait. If the
+// retry loses too, all writes do, so a script that reads a wide range gets its turn.
 //
 // Reservations are advice. They are not replicated, and a write that ignores them is still correct.
 
@@ -25,6 +26,7 @@ package struct ReservationTable: Sendable {
         /// The index of the entry that lost first.
         let index: UInt64
         var expiry: Instant
+        var holdsAllWrites: Bool
     }
 
     /// Oldest first.
@@ -50,13 +52,22 @@ package struct ReservationTable: Sendable {
             let expiry = min(start + duration, now + Self.maxDuration)
             if let known {
                 reservations[known].expiry = max(reservations[known].expiry, expiry)
+                if contention.isRepeated { reservations[known].holdsAllWrites = true }
             } else if reservations.count < Self.maxReservations {
                 reservations.append(
-                    Reservation(proposer: contention.proposer, keys: keys, index: index, expiry: expiry))
+                    Reservation(
+                        proposer: contention.proposer, keys: keys, index: index, expiry: expiry,
+                        holdsAllWrites: contention.isRepeated))
             }
         }
         return false
     }
+
+    /// Stands for the proposer of writes for which no script has read anything.
+    package static let plainWriter: UInt64 = 0
+
+    /// Until when a reservation may hold back writes without scripts.
+    var allWritesHeldUntil: Instant { reservations.lazy.filter(\.holdsAllWrites).map(\.expiry).max() ?? .distantPast }
 
     /// When the last reservation expires that holds back these writes; nil if they may be proposed.
     ///
@@ -64,7 +75,8 @@ package struct ReservationTable: Sendable {
     package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: Instant) -> Instant?
     {
         reservations.lazy.filter {
-            $0.proposer != proposer && $0.index < seniority && $0.expiry > now
+            (proposer == Self.plainWriter ? $0.holdsAllWrites : $0.proposer != proposer) && $0.index < seniority
+                && $0.expiry > now
                 && writes.contains(where: $0.keys.overlaps)
         }.map(\.expiry).max()
     }
@@ -74,14 +86,27 @@ package struct ReservationTable: Sendable {
 package final class KeyReservations: Sendable {
     private struct State {
         var table = ReservationTable()
-        /// By proposer.
+        /// By event loop.
         var wakeUps: [UInt64: @Sendable () -> Void] = [:]
     }
 
     private let state = Mutex(State())
+    /// False while no reservation can hold back a write without scripts. Such writes then take no lock.
+    private let mayHoldAllWrites = Atomic(false)
+
+    /// Whether a write without scripts must ask ``blockedUntil(_:by:seniority:for:wakeUp:)``.
+    package var holdsAllWrites: Bool {
+        guard mayHoldAllWrites.load(ordering: .relaxed) else { return false }
+        return state.withLock { state in
+            let holds = state.table.allWritesHeldUntil > .now
+            mayHoldAllWrites.store(holds, ordering: .relaxed)
+            return holds
+        }
+    }
 
     func note(_ contention: Contention, index: UInt64) {
         let wakeUps: [UInt64: @Sendable () -> Void] = state.withLock { state in
+            if contention.isLost && contention.isRepeated { mayHoldAllWrites.store(true, ordering: .relaxed) }
             guard state.table.note(contention, index: index, now: Instant.now) else { return [:] }
             defer { state.wakeUps = [:] }
             return state.wakeUps
@@ -91,14 +116,17 @@ package final class KeyReservations: Sendable {
 
     /// See ``ReservationTable/blockedUntil(_:by:seniority:now:)``.
     ///
-    /// - Parameter wakeUp: if the writes are held back, it is called once, on any thread, when a reservation is released.
+    /// - Parameters:
+    ///   - loop: names the event loop that asks.
+    ///   - wakeUp: if the writes are held back, it is called once, on any thread, when a reservation is released.
     package func blockedUntil(
-        _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, wakeUp: @escaping @Sendable () -> Void
+        _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, for loop: UInt64,
+        wakeUp: @escaping @Sendable () -> Void
     ) -> Instant? {
         state.withLock { state in
             let expiry = state.table.blockedUntil(
                 writes, by: proposer, seniority: seniority, now: Instant.now)
-            if expiry != nil { state.wakeUps[proposer] = wakeUp }
+            if expiry != nil { state.wakeUps[loop] = wakeUp }
             return expiry
         }
     }

@@ -18,6 +18,8 @@ package final class Node: Sendable {
     package let bus = EventBus()
     /// The sessions of users who have logged in.
     package let tokens: SessionTokens
+    /// The same for logins that plugins have accepted.
+    package let logins: PluginLogins
     /// The users and roles that belong to the data in `store`.
     package let appliedAuth: AppliedAuth
     package let clusterID: UInt64
@@ -89,6 +91,7 @@ package final class Node: Sendable {
             status.plugins.withLock { $0 = opened.machine.plugins }
             status.timers.withLock { $0 = opened.machine.timers }
             tokens = SessionTokens(lifetime: options.tokenLifetime)
+            logins = PluginLogins(lifetime: options.tokenLifetime)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
             let bus = bus
             self.status = status
@@ -118,9 +121,7 @@ package final class Node: Sendable {
                 },
                 onSlow: { took in
                     report(.slowSync(took: took, limit: slow))
-                    bus.publish([
-                        .slowDisk(operation: .walSync, took: took)
-                    ])
+                    bus.publish([.slowDisk(operation: .walSync, took: took)])
                 })
             backend = BackendThread(
                 backend: opened.backend, slowTime: slow, status: status, report: report, fatal: fatal,
@@ -128,9 +129,7 @@ package final class Node: Sendable {
                 onDamage: { mailbox.post(.damaged($0)) },
                 onSlow: { took in
                     report(.slowCommit(took: took, limit: slow))
-                    bus.publish([
-                        .slowDisk(operation: .backendCommit, took: took)
-                    ])
+                    bus.publish([.slowDisk(operation: .backendCommit, took: took)])
                 })
             scrubber = Scrubber(backend, replica: mailbox, interval: options.scrubInterval)
             // A start from a saved index has read neither the records nor their pages.
@@ -152,9 +151,7 @@ package final class Node: Sendable {
             }
             let took = Instant.now - begun
             if took > Self.slowRecoveryTime {
-                report(
-                    .slowRecovery(
-                        took: took, entries: replayedEntries, revision: store.currentRevision))
+                report(.slowRecovery(took: took, entries: replayedEntries, revision: store.currentRevision))
             }
         } catch {
             throw NodeStartError(opening: options.dataDirectory, error)
@@ -190,7 +187,8 @@ package final class Node: Sendable {
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
                 damagedDatabases: disk.damagedDatabases,
-                files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
+                files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, logins: logins,
+                sinks: sinks,
                 slowApplyTime: options.slowApplyTime, report: report, fatal: fatal,
                 incarnations: opened.incarnations, membership: opened.membership, evicted: evicted,
                 pluginsChanged: pluginsChanged, observer: observer)
@@ -226,6 +224,9 @@ package final class Node: Sendable {
 
     /// Sets the members that the configuration now asks for; nil ends managed membership.
     package func setWantedMembers(_ wanted: WantedMembers?) { mailbox.post(.wantedMembers(wanted)) }
+
+    /// Sets the keys whose end scripts must see. `status.expiryHandler` gets the expired leases that have such keys.
+    package func follow(_ keys: [FollowedKeys]) { mailbox.post(.followedKeys(keys)) }
 
     /// Tells the other members that this one will stop. `status.mayStop` says when they can do without it.
     package func announceStop() { mailbox.post(.announceStop) }

@@ -106,9 +106,11 @@ import Synchronization
     package let advice = Mutex<String?>(nil)
     /// The plugins that all members share, at least as new as every response that this member has given.
     package let plugins = Mutex(PluginState())
-    /// The timers of plugins, just as new.
+    /// The timers and jobs of plugins, just as new.
     package let timers = Mutex(TimerTable())
     package let reservations = KeyReservations()
+    /// Takes the expired leases whose keys scripts must see, in the turn that has found them. It must not block.
+    package let expiryHandler = Mutex<(@Sendable ([ExpiredLease]) -> Void)?>(nil)
 
     package init() {}
 

@@ -28,6 +28,7 @@ struct ReplicaParts {
     let status: NodeStatus
     let bus: EventBus
     let tokens: SessionTokens
+    let logins: PluginLogins
     let sinks: [any ResponseSink]
     let slowApplyTime: Duration
     let report: LogEventHandler
@@ -170,6 +171,7 @@ final class ReplicaDriver {
             hasPeers = members.count > 1
         }
         queue(effects.responses)
+        if !effects.expiredLeases.isEmpty { parts.status.expiryHandler.withLock { $0 }?(effects.expiredLeases) }
         // This must precede a release of the log, whose commit index may depend on the batch.
         if writesHere, let batch = effects.persist { persistNow(batch, now) }
         if let commit = effects.commit { parts.backend.commit(commit) }
@@ -292,6 +294,12 @@ final class ReplicaDriver {
     private func publish(_ applied: AppliedEntry) {
         let result = applied.result
         if let batch = result.events { events.append(.revision(batch)) }
+        for effect in result.scriptEffects {
+            switch effect {
+            case .timerAdvanced, .missed: publishTimers()
+            case .contention(let contention): parts.status.reservations.note(contention, index: applied.index)
+            }
+        }
         switch result.effect {
         case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded, .revisionRaised,
             .featureLevelRaised, .featureLevelUnsupported:
@@ -321,8 +329,7 @@ final class ReplicaDriver {
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
         case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
-        case .timerAdvanced: publishTimers()
-        case .contention(let contention): parts.status.reservations.note(contention, index: applied.index)
+        case .pluginLogin(let login): parts.logins.add(login)
         case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):
             events.append(.membership(MembershipEvent(kind: .updated, memberID: id)))

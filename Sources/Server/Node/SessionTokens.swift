@@ -31,3 +31,39 @@ package final class SessionTokens: Sendable {
 
     package var count: Int { sessions.withLock { $0.count } }
 }
+
+/// The valid tokens of logins that plugins have accepted. Any thread.
+package final class PluginLogins: Sendable {
+    private let logins: Mutex<ExpiringTokens<PluginLogin>>
+
+    /// - Parameter lifetime: how long an unused token stays valid (etcd's `auth-token-ttl`).
+    package init(lifetime: Duration) {
+        logins = Mutex(ExpiringTokens(lifetime: lifetime))
+    }
+
+    /// Nil when the token is not known. Restarts the token's lifetime.
+    package func login(of token: [UInt8], now: Instant = Instant.now) -> PluginLogin? {
+        logins.withLock { $0.use(token, now: now) }
+    }
+
+    package func add(_ login: PluginLogin, now: Instant = Instant.now) {
+        logins.withLock { $0.add([UInt8](login.token.utf8), login, now: now) }
+    }
+}
+
+/// etcd's simple tokens: 16 random letters, a dot and a number.
+package enum SimpleToken {
+    private static let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)
+    private static let letterCount = 16
+
+    package static func make(_ number: UInt64) -> String {
+        String(decoding: (0..<letterCount).compactMap { _ in letters.randomElement() }, as: UTF8.self) + ".\(number)"
+    }
+
+    /// Whether a token has this form.
+    package static func matches(_ token: [UInt8]) -> Bool {
+        token.dropFirst(letterCount).first == UInt8(ascii: ".")
+            && token.prefix(letterCount).allSatisfy(letters.contains)
+            && UInt64(String(decoding: token.dropFirst(letterCount + 1), as: UTF8.self)) != nil
+    }
+}

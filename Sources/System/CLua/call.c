@@ -17,7 +17,7 @@ void vm_begin(moonraft_vm *vm, int phase, moonraft_budget budget) {
     vm->start = moonraft_monotonic_nanoseconds();
     vm->deadline = vm->start + budget.nanoseconds;
     vm->thread_start = vm->thread_used = 0;
-    vm->text_count = vm->code_count = 0;
+    vm->text_count = vm->code_count = vm->traceback_count = 0;
     vm->place[0] = 0;
     memset(&vm->outcome, 0, sizeof vm->outcome);
     if (vm_period(vm) != vm->armed) vm_arm(vm, vm_period(vm));
@@ -66,6 +66,8 @@ int32_t vm_finish(moonraft_vm *vm, int status, int base) {
     vm->outcome.text_count = vm->text_count;
     vm->outcome.code = (const uint8_t *)vm->code;
     vm->outcome.code_count = vm->code_count;
+    vm->outcome.traceback = (const uint8_t *)vm->traceback;
+    vm->outcome.traceback_count = vm->traceback_count;
     vm->outcome.data = vm->encoded.bytes;
     vm->outcome.data_count = vm->outcome.verdict == 2 ? vm->encoded.count : 0;
     vm->outcome.instructions = vm->used;
@@ -83,7 +85,7 @@ int32_t vm_protected_call(moonraft_vm *vm, lua_CFunction function, vm_request *r
 
 static const char *const phase_names[MOONRAFT_PHASES] = {
     "load", "init", "shutdown", "authn", "authz", "admit_mutate", "admit_validate",
-    "audit", "on_event", "metrics_collect", "health", "procedure", "timer", "test",
+    "audit", "on_event", "metrics_collect", "health", "procedure", "timer", "job", "test",
 };
 
 static int load_entry(lua_State *L) {
@@ -271,8 +273,8 @@ static void take_results(lua_State *L, moonraft_vm *vm) {
     bad_result(vm, what, advice);
 }
 
-// Reads the return values of a procedure or a timer. `false` and nil reject only together with a message, because they
-// are valid results of a procedure. A timer returns a string if its run continues.
+// Reads the return values of a procedure, a timer or a job. `false` and nil reject only together with a message, because
+// they are valid results of a procedure. The others return a string if their run continues.
 static void take_script_results(lua_State *L, moonraft_vm *vm) {
     if (!lua_toboolean(L, 1) && !lua_isnoneornil(L, 2)) return take_rejection(L, vm);
     lua_settop(L, 1);
@@ -297,7 +299,7 @@ int vm_call_hook(lua_State *L) {
     moonraft_vm *vm = vm_of(L);
     vm_request *r = lua_touserdata(L, 1);
     lua_settop(L, 0);
-    int is_script = vm->phase == MOONRAFT_PHASE_PROCEDURE || vm->phase == MOONRAFT_PHASE_TIMER;
+    int is_script = vm->phase >= MOONRAFT_PHASE_PROCEDURE && vm->phase <= MOONRAFT_PHASE_JOB;
     if (!is_script) lua_pushvalue(L, lua_upvalueindex(UPVALUE_HOOK + vm->phase));
     if (r->count) marshal_decode(L, r->bytes, r->count);
     if (is_script && !scripts_prepare_call(L)) {
@@ -321,6 +323,24 @@ int vm_call_hook(lua_State *L) {
     return 0;
 }
 
+// The message handler of a hook. Unlike luaL_traceback it allocates nothing, so it also works when a budget is spent.
+static int note_traceback(lua_State *L) {
+    moonraft_vm *vm = vm_of(L);
+    lua_Debug frame;
+    for (int level = 1; lua_getstack(L, level, &frame) && lua_getinfo(L, "Sln", &frame); level++) {
+        // Functions in C have no line.
+        if (frame.currentline <= 0) continue;
+        char *end = vm->traceback + vm->traceback_count;
+        size_t room = MAX_TRACEBACK - vm->traceback_count;
+        int count = frame.name
+            ? snprintf(end, room, "%s:%d: in %.64s\n", frame.short_src, frame.currentline, frame.name)
+            : snprintf(end, room, "%s:%d\n", frame.short_src, frame.currentline);
+        if (count < 0 || (size_t)count >= room) break;
+        vm->traceback_count += (size_t)count;
+    }
+    return 1;
+}
+
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget) {
@@ -333,9 +353,10 @@ int32_t moonraft_vm_call(
     memo_begin(vm);
     lua_State *L = vm->L;
     int base = lua_gettop(L);
+    lua_pushcfunction(L, note_traceback);
     lua_pushvalue(L, 1);
     lua_pushlightuserdata(L, &r);
-    int status = lua_pcall(L, 1, 0, 0);
+    int status = lua_pcall(L, 1, 0, base + 1);
     memo_end(vm, status == LUA_OK && !vm->violation && vm->outcome.verdict == 0);
     return vm_finish(vm, status, base);
 }

@@ -22,6 +22,7 @@ enum {
     BIG_CLASSES = 20,
     MAX_TEXT = 512,
     MAX_CODE = 32,
+    MAX_TRACEBACK = 1024,
     MAX_TESTS = 256,
     MAX_HOOK_NAMES = 32,
     MAX_ARGUMENTS = 12,
@@ -95,6 +96,8 @@ struct moonraft_vm {
     char code[MAX_CODE];
     size_t text_count;
     size_t code_count;
+    char traceback[MAX_TRACEBACK];
+    size_t traceback_count;
 
     // Results of the running host function, and the message of its error.
     buffer results;
@@ -166,6 +169,10 @@ void pending_check(lua_State *L, int index);
 // `next` and `rawget`, which would not notice the missing fields.
 int pending_next(lua_State *L);
 int pending_rawget(lua_State *L);
+
+// iterator.c
+// Replaces the paged host function on top of the stack by a function that returns an iterator over its pages.
+void iterator_wrap(lua_State *L);
 
 // protect.c
 // Pushes nil and a message in the format of lua_pushfstring, and returns 2.

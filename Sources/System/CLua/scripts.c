@@ -1,9 +1,9 @@
-// Procedures and timers: the named functions in the fields `procedures` and `timers` of the entry table.
+// The named functions in the fields `procedures`, `timers` and `jobs` of the entry table.
 #include "internal.h"
 
-static const char key_scripts[2] = {0};
+static const char key_scripts[3] = {0};
 
-static const void *key_of(int phase) { return &key_scripts[phase == MOONRAFT_PHASE_TIMER]; }
+static const void *key_of(int phase) { return &key_scripts[phase - MOONRAFT_PHASE_PROCEDURE]; }
 
 // The host gets a copy, so a script cannot replace these functions after they were checked.
 static void keep(lua_State *L, int entry, int phase, const char *field) {
@@ -28,9 +28,32 @@ static void keep(lua_State *L, int entry, int phase, const char *field) {
 void scripts_keep(lua_State *L, int index) {
     keep(L, index, MOONRAFT_PHASE_PROCEDURE, "procedures");
     keep(L, index, MOONRAFT_PHASE_TIMER, "timers");
+    keep(L, index, MOONRAFT_PHASE_JOB, "jobs");
 }
 
 void scripts_push(lua_State *L, int phase) { lua_rawgetp(L, LUA_REGISTRYINDEX, key_of(phase)); }
+
+// Replaces the JSON text on top of the stack by its value, or by an empty table if there is none.
+// If it is not JSON, this leaves nil and a message in its place and returns 0.
+static int decode_arguments(lua_State *L) {
+    int index = lua_gettop(L);
+    if (lua_rawlen(L, index) > 0) {
+        lua_pushcfunction(L, json_decode);
+        lua_insert(L, index);
+        lua_call(L, 1, 2);
+        if (lua_isnil(L, index)) {
+            lua_pushfstring(L, "the arguments are not JSON: %s", lua_tostring(L, index + 1));
+            lua_replace(L, index + 1);
+            return 0;
+        }
+        lua_settop(L, index);
+        // Clients send `null` for no arguments.
+        if (!lua_islightuserdata(L, index)) return 1;
+    }
+    lua_newtable(L);
+    lua_replace(L, index);
+    return 1;
+}
 
 int scripts_prepare_call(lua_State *L) {
     int phase = vm_of(L)->phase;
@@ -40,25 +63,12 @@ int scripts_prepare_call(lua_State *L) {
     lua_replace(L, 1);
     lua_settop(L, 2);
     if (phase == MOONRAFT_PHASE_TIMER) return 1;
-    if (lua_rawlen(L, 2) == 0) {
-        lua_newtable(L);
-        lua_replace(L, 2);
-        return 1;
-    }
-    lua_pushcfunction(L, json_decode);
-    lua_insert(L, 2);
-    lua_call(L, 1, 2);
-    if (lua_islightuserdata(L, 2)) {
-        // Clients send `null` for no arguments.
-        lua_newtable(L);
-        lua_replace(L, 2);
-    }
-    if (!lua_isnil(L, 2)) {
+    if (phase == MOONRAFT_PHASE_JOB) lua_getfield(L, 2, "args");
+    if (!decode_arguments(L)) {
+        lua_rotate(L, 1, 2);
         lua_settop(L, 2);
-        return 1;
+        return 0;
     }
-    lua_pushfstring(L, "the arguments are not JSON: %s", lua_tostring(L, 3));
-    lua_replace(L, 3);
-    lua_remove(L, 1);
-    return 0;
+    if (phase == MOONRAFT_PHASE_JOB) lua_setfield(L, 2, "args");
+    return 1;
 }

@@ -81,6 +81,7 @@ static void push_function(lua_State *L, const moonraft_function *f) {
     else
         lua_pushstring(L, f->name);
     lua_pushcclosure(L, host_call, 2);
+    if (f->is_paged) iterator_wrap(L);
 }
 
 // Pushes the table `module` of the table at `parent`; creates it if it does not exist.

@@ -414,6 +414,23 @@ def test_a_set_is_compared_activated_and_rolled_back_and_its_shadow_shows_differ
     console.wait_text("Set 2 is active on all members.", "#active-set")
 
 
+def test_stored_values_that_a_policy_would_reject_are_listed(production, console):
+    ctl(production.leader(), "put", "/shop/old-word", "outdated")
+    production.ctl("plugin", "push", write_plugin(production.directory, "1.2.0", forbidden="outdated"))
+    production.ctl("plugin", "activate")
+    try:
+        show(console, "plugins")
+        console.type("#scan-form [name=prefix]", "/shop/")
+        console.click("#scan-form .primary")
+        console.wait_text("1 finding in", "#scan-state")
+        console.wait_text("not that word", "#scan-findings")
+        assert "/shop/old-word" in paste(production, text(console, "#scan-command code"))
+        console.click("#scan-findings a")
+        console.wait_text("/shop/old-word", "#key-title")
+    finally:
+        production.ctl("plugin", "rollback")
+
+
 def test_a_user_gets_a_role_with_a_permission_and_loses_it(console, member):
     def submit(form, **fields):
         section = "[aria-labelledby=operation-%s] " % form

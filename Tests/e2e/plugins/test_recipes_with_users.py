@@ -12,10 +12,10 @@ import grpc
 import pytest
 
 import accounts
-from accounts import BAD_TOKEN, BOTH, DENIED, add_user, bearing, sign_in, switch_on
+from accounts import BAD_TOKEN, BOTH, DENIED, add_user, sign_in, switch_on
 from cookbook import members_with
 from harness import SERVER_BINARY, Client, eventually, failure, run, without_id
-from web_tokens import encode, signed
+from identity_provider import publish_key, token
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
@@ -136,23 +136,6 @@ def test_rate_limit_for_each_user(cluster, login):
     eventually(lambda: 0 < burst(busy) <= 75, 60, interval=0)
     for client in others:
         client.put(b"/rate")
-
-
-def publish_key(directory, name):
-    """Makes a key of the identity provider, and a jwks.json that has only this one. Returns the private key's path."""
-    private = directory / (name + ".pem")
-    run(["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", private])
-    modulus = run(["openssl", "rsa", "-in", private, "-noout", "-modulus"]).stdout.strip().split("=")[1]
-    key = {"kty": "RSA", "kid": name, "alg": "RS256", "use": "sig", "n": encode(bytes.fromhex(modulus)), "e": "AQAB"}
-    (directory / "jwks.json").write_text(json.dumps({"keys": [key]}))
-    return private
-
-
-def token(key, *groups, **claims):
-    """The metadata of a call with a token of the identity provider."""
-    claims = {"iss": "https://id.example.com", "aud": "moonraft", "exp": int(time.time()) + 600,
-              "email": "ann@example.com", "groups": groups, **claims}
-    return bearing(signed({"alg": "RS256", "typ": "JWT", "kid": key.stem}, claims, key=key))
 
 
 def test_log_in_with_the_companys_identity_provider(tmp_path, binary):

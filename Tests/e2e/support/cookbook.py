@@ -30,11 +30,11 @@ def install(directory, titles):
 
 
 @contextmanager
-def members_with(directory, titles, flags=(), metadata=(), bindings=""):
+def members_with(directory, titles, flags=(), metadata=(), adapt=lambda config: config):
     """Three members whose configuration file has these recipes and nothing else. Their clients send `metadata`.
-    `bindings` continues the last binding."""
+    `adapt` can change the text of that file."""
     config, folder = install(directory, titles), directory / "plugins"
-    config.write_text(config.read_text() + bindings)
+    config.write_text(adapt(config.read_text()))
     for package in folder.glob("*"):
         run([SERVER_BINARY, "plugin", "check", package])
     for name in re.findall(r'^\[\[plugin\]\]\nname = "(.+)"', config.read_text(), re.M):

@@ -70,6 +70,15 @@ function by.password(cred)
   local ok = bcrypt.verify(cred.password, account and account.bcrypt or decoy)
   if not account then return nil end
   if not ok then return false, "wrong password for " .. cred.user end
+  return { user = cred.user, roles = account.roles, session = hash.sha256(account.bcrypt) }
+end
+
+-- A login holds for as long as its user has the same password. It has the roles that the user has now.
+function by.session(cred)
+  local account = accounts[cred.user]
+  if not account or not cred.token:equals(hash.sha256(account.bcrypt)) then
+    return false, "the user " .. cred.user .. " was removed, or has another password"
+  end
   return { user = cred.user, roles = account.roles }
 end
 

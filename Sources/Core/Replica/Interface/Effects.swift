@@ -69,6 +69,8 @@ package struct Effects: Sendable {
     package var hashHistory: HistoryHashJob?
     /// A snapshot is about to repair this member. If the disk lacks room for it, delete the files of earlier repairs.
     package var makeRoomForRepair = false
+    /// Run the scripts that follow the keys of these leases, and propose their revocations with origin `core` and additions.
+    package var expiredLeases: [ExpiredLease] = []
     /// Log events for the operator, in the order in which they happened.
     package var logEvents: [NodeLogEvent] = []
     /// How far the followers are behind, while this member is the leader. Set when it has changed; empty after this
@@ -94,11 +96,20 @@ package struct Effects: Sendable {
                 || softState != nil || peers != nil || commit != nil || release != nil
                 || !snapshots.isEmpty || snapshotPace != nil || unusedSnapshot != nil || install != nil
                 || restoredRevision != nil || makeRoomForRepair || isAdviceChanged || followerLag != nil
-                || !warnings.isEmpty
+                || !warnings.isEmpty || !expiredLeases.isEmpty
                 || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
                 || interruptDefragmentation || hashHistory != nil
         }
     }
+}
+
+/// An expired lease whose keys scripts must see.
+package struct ExpiredLease: Sendable, Equatable {
+    package var id: Int64
+    /// The ids of the plugins that follow its keys.
+    package var followers: [String]
+    /// When the replica revokes it without them.
+    package var deadline: Instant
 }
 
 /// What the log may delete, because the backend holds everything up to `applied`.

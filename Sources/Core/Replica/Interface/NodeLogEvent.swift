@@ -53,6 +53,8 @@ package enum NodeLogEvent: Sendable, Equatable {
     case databaseConverted(hasChecksums: Bool)
     /// From now on, members of a release without this level cannot take part.
     case featureLevelRaised(FeatureLevel)
+    /// Keys have ended without the writes of plugins that follow them.
+    case keysEndedUnseen(MissedEnds.End, plugins: [String])
 
     // Scheduled backups.
     /// `removed`: how many old backups were deleted.
@@ -119,6 +121,7 @@ extension NodeLogEvent {
             Topic(kind: .membership, subject: member.id.rawValue)
         case .etcdLine(let line): Topic(kind: .etcdLine, subject: line.rawValue)
         case .featureLevelRaised: Topic(kind: .membership)
+        case .keysEndedUnseen: Topic(kind: .plugins, subject: 1)
         case .usersChanged: Topic(kind: .users)
         case .pluginsProposed, .pluginsDecided: Topic(kind: .plugins)
         case .compacted, .defragmented: Topic(kind: .compaction)

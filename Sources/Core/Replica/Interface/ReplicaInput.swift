@@ -64,6 +64,8 @@ package enum ReplicaInput: Sendable {
     /// The configuration has changed; nil ends managed membership.
     case wantedMembers(WantedMembers?)
     case joinRequest(JoinRequest)
+    /// The plugins have changed. Expired leases with such keys go to `Effects.expiredLeases`.
+    case followedKeys([FollowedKeys])
     /// Tell the other members that this one will stop. `Replica.mayStop` says when they can do without it.
     case announceStop
     /// Transfer leadership, then report `Effects.isStopped`.

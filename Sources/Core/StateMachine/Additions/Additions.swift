@@ -11,6 +11,8 @@ package struct Additions: Equatable, Sendable {
     /// The maximum number of added writes, and of tracked reads, of one command.
     package static let maxWrites = 1_000
     package static let maxReads = 2_000
+    /// What each key of a lease adds to both limits when the lease ends. Only the size of an entry bounds these.
+    package static let maxMoreForEachLeaseKey = 4
 
     /// The event loop that evaluated the request; never 0. It only matters for ``Contention``.
     package var proposer: UInt64 = 1
@@ -24,6 +26,8 @@ package struct Additions: Equatable, Sendable {
     package var reservationMilliseconds: UInt64 = 0
     /// Whether an earlier entry of the same request has had a conflict.
     package var isRetry = false
+    /// The plugins that should have seen the keys that the command ends, and have not.
+    package var missedBy: [String] = []
 
     package init() {}
 
@@ -42,11 +46,13 @@ package struct Additions: Equatable, Sendable {
             if let timer { writer.message(5, timer.encoded) }
             writer.uint64(6, reservationMilliseconds)
             writer.bool(7, isRetry)
+            for plugin in missedBy { writer.message(8, Array(plugin.utf8)) }
         }
     }
 
+    /// - Parameter endsLease: whether there may be more writes and reads than otherwise.
     /// - Throws: `malformed`.
-    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+    package init(_ bytes: UnsafeRawBufferPointer, endsLease: Bool = false) throws(ApplyError) {
         try readFields(bytes) { (reader, tag) throws(DecodeError) in
             switch tag.field {
             case 1: proposer = try reader.uint64(tag)
@@ -60,10 +66,11 @@ package struct Additions: Equatable, Sendable {
                 timer = step
             case 6: reservationMilliseconds = try reader.uint64(tag)
             case 7: isRetry = try reader.bool(tag)
+            case 8: missedBy.append(try reader.text(tag))
             default: try reader.skip(tag)
             }
         }
-        guard writes.count <= Self.maxWrites, reads.count <= Self.maxReads else { throw .malformed }
+        guard endsLease || (writes.count <= Self.maxWrites && reads.count <= Self.maxReads) else { throw .malformed }
     }
 }
 
@@ -87,6 +94,9 @@ package struct AddedWrite: Equatable, Sendable {
     /// Nil for a delete.
     package var value: [UInt8]?
     package var lease: Int64
+    /// Of a put with a lease: the key whose write has made the script run, or the key of the call. The permission for that key
+    /// decides who may use the lease. Empty if no client has asked for the write.
+    package var cause: [UInt8] = []
 
     package init(
         author: String, path: String = "", key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8]?, lease: Int64 = 0
@@ -118,6 +128,7 @@ package struct AddedWrite: Equatable, Sendable {
                 rangeEnd = delete.rangeEnd.array
                 value = nil
                 lease = 0
+            case 5: cause = try reader.slice(tag).array
             default: try reader.skip(tag)
             }
         }
@@ -132,6 +143,7 @@ package struct AddedWrite: Equatable, Sendable {
             $0.data(2, value ?? rangeEnd)
             $0.int64(3, lease)
         }
+        writer.data(5, cause)
     }
 
     /// What it counts towards the quota, in bytes.
@@ -167,24 +179,5 @@ package struct SharedLease: Equatable, Sendable {
         self.id = id
         self.ttlSeconds = ttlSeconds
         self.lifetimeSeconds = lifetimeSeconds
-    }
-}
-
-/// An entry has lost a conflict, or its retry has succeeded. Members use this to take turns at keys that many scripts
-/// write. It never influences what an entry does.
-package struct Contention: Equatable, Sendable {
-    static let maxRanges = 16
-
-    package var proposer: UInt64
-    package var isLost: Bool
-    /// Ranges that the entry has read. The one that had changed is the first.
-    package var ranges: [KeyInterval]
-    package var reservationMilliseconds: UInt64
-
-    package init(proposer: UInt64, isLost: Bool, ranges: [KeyInterval], reservationMilliseconds: UInt64) {
-        self.proposer = proposer
-        self.isLost = isLost
-        self.ranges = ranges
-        self.reservationMilliseconds = reservationMilliseconds
     }
 }

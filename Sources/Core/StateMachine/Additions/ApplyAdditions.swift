@@ -8,51 +8,77 @@ extension StateMachine {
     func applyWithAdditions(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime)
         throws(ApplyError) -> ApplyResult
     {
-        let additions = try Additions(command.additions)
+        let additions = try Additions(
+            command.additions, endsLease: command.kind == .leaseRevoke && featureLevel >= .version06)
         guard command.kind.writesKeys else { throw .malformed }
         if let step = additions.timer, !timers.admits(step) { throw .timerStepTaken }
         let stale = firstStale(additions.reads)
         let plan = try WritePlan(self, command.kind, command.body, additions)
         if hasReadDamage { throw .dataLoss }
         if let stale {
-            return ApplyResult(
-                error: .conflict, unmet: [stale], revision: store.currentRevision,
-                effect: .contention(contention(additions, lostAt: stale)))
+            var result = ApplyResult(error: .conflict, unmet: [stale.position], revision: store.currentRevision)
+            result.scriptEffects = [.contention(contention(additions, lostAt: stale))]
+            return result
         }
 
         openAdditions = OpenAdditions(writes: plan.added.withoutOverwritten, leases: additions.leases, now: now)
         defer { openAdditions = nil }
-        try check(additions.leases, plan.added, command)
+        try check(additions.leases, plan.added, command, requester)
         var result = try applyIfRequirementsHold(command, plan, requester, now)
-        guard result.error == nil, case .none = result.effect else { return result }
+        guard result.error == nil else { return result }
         if let step = additions.timer {
             timers.take(step)
-            result.effect = .timerAdvanced
-        } else if additions.isRetry {
-            result.effect = .contention(contention(additions, lostAt: nil))
+            result.scriptEffects.append(.timerAdvanced)
+        }
+        if additions.isRetry { result.scriptEffects.append(.contention(contention(additions, lostAt: nil))) }
+        if !additions.missedBy.isEmpty, let end = endedKeys(result) {
+            for plugin in additions.missedBy { timers.note(end, missedBy: plugin) }
+            result.scriptEffects.append(.missed(end, plugins: additions.missedBy))
         }
         return result
     }
 
-    private func contention(_ additions: Additions, lostAt stale: Int?) -> Contention {
-        let reads = (stale.map { [additions.reads[$0]] } ?? []) + additions.reads.prefix(Contention.maxRanges - 1)
-        return Contention(
-            proposer: additions.proposer, isLost: stale != nil, ranges: reads.map(\.interval),
+    /// Nil if the command has found no key to delete.
+    private func endedKeys(_ result: ApplyResult) -> MissedEnds.End? {
+        if case .leaseRevoked(let id, _, let keys) = result.effect {
+            return keys == 0 ? nil : MissedEnds.End(revision: result.revision, lease: id, keys: keys)
+        }
+        // The only other command of this kind deletes the key of a lock call.
+        return result.events == nil ? nil : MissedEnds.End(revision: result.revision, lease: 0, keys: 1)
+    }
+
+    private typealias StaleRead = (position: Int, key: [UInt8])
+
+    private func contention(_ additions: Additions, lostAt stale: StaleRead?) -> Contention {
+        let first = stale.map { [additions.reads[$0.position].interval] } ?? []
+        var contention = Contention(
+            proposer: additions.proposer, isLost: stale != nil,
+            ranges: first + Contention.cover(additions.reads.map(\.interval), limit: Contention.maxRanges - 1),
             reservationMilliseconds: additions.reservationMilliseconds)
+        contention.isRepeated = additions.isRetry
+        contention.changedKey = stale?.key ?? []
+        return contention
     }
 
     // MARK: Checks
 
-    private func firstStale(_ reads: [TrackedRead]) -> Int? {
+    private func firstStale(_ reads: [TrackedRead]) -> StaleRead? {
         store.begin(reader: reader)
         defer { store.commit(reason: .client) }
-        return reads.firstIndex { read in
-            read.key.withUnsafeBytes { key in read.rangeEnd.withUnsafeBytes { !holds(read.expectation, key, $0) } }
+        for (position, read) in reads.enumerated() {
+            var changed: [UInt8]?
+            let isValid = read.key.withUnsafeBytes { key in
+                read.rangeEnd.withUnsafeBytes { holds(read.expectation, key, $0, &changed) }
+            }
+            if !isValid { return (position, changed ?? read.key) }
         }
+        return nil
     }
 
+    /// - Parameter changed: gets a key that was written since the read, if one is found.
     private func holds(
-        _ expectation: TrackedRead.Expectation, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer
+        _ expectation: TrackedRead.Expectation, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer,
+        _ changed: inout [UInt8]?
     ) -> Bool {
         var total: LiveTotal { store.total(inTransaction: key, rangeEnd: rangeEnd) }
         switch expectation {
@@ -62,23 +88,36 @@ extension StateMachine {
         case .value(let value):
             return store.metadata(inTransaction: key).flatMap(keyValue)?.value.elementsEqual(value) ?? false
         case .unchanged(let keys, let revision):
-            var isUnchanged = total.keys == keys
-            guard isUnchanged, keys > 0 else { return isUnchanged }
-            store.metadataInRange(key: key, rangeEnd: rangeEnd) { _, metadata in
-                isUnchanged = metadata.modRevision <= revision
-                return isUnchanged
+            // The range may have grown a lot, so the search for the changed key ends after as many as the script has seen.
+            var visited = 0
+            store.metadataInRange(key: key, rangeEnd: rangeEnd) { key, metadata in
+                if metadata.modRevision > revision { changed = key.array }
+                visited += 1
+                return changed == nil && visited <= keys
             }
-            return isUnchanged
+            return changed == nil && visited == keys
+        case .leased(let id, let keys, let revision):
+            // Without the lease, the command itself fails.
+            guard let lease = lessor.lease(id) else { return true }
+            let interval = KeyInterval(key.array, rangeEnd.array)
+            let found = lease.keys.lazy.map(\.bytes).filter(interval.contains)
+            changed = found.filter { [store] key in
+                key.withUnsafeBytes { store.metadata(inTransaction: $0)?.modRevision ?? .max } > revision
+            }.min { $0.lexicographicallyPrecedes($1) }
+            return changed == nil && found.count == keys
         }
     }
 
-    /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `corrupt`, `noSpace`.
-    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts) throws(ApplyError) {
+    /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `permissionDenied`, `corrupt`, `noSpace`.
+    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts, _ requester: AuthorizedUser?)
+        throws(ApplyError)
+    {
         for lease in leases where lease.ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }
         let revoked = command.kind == .leaseRevoke ? try NumberFields(command.body)[1] : 0
         for write in writes where write.lease != 0 {
             guard hasLease(write.lease), write.lease != revoked else { throw .leaseNotFound }
         }
+        try checkLeases(of: writes, requester)
         try rejectGrowth(cost: writes.reduce(0) { $0 &+ $1.cost })
     }
 
@@ -118,6 +157,7 @@ extension StateMachine {
                 }
                 // The client that last used the lease may have no permission for this key.
                 lessor.lease(write.lease)?.writer = nil
+                if write.lease != 0, featureLevel >= .version06 { lessor.noteCause(of: write) }
                 value.withUnsafeBytes { put(key, $0, lease: write.lease) }
             }
         }

@@ -11,6 +11,8 @@ package struct TrackedRead: Hashable, Sendable {
         case size(keys: Int, bytes: Int)
         /// The key has this value. The script has read it from a write that was not applied yet.
         case value([UInt8])
+        /// The lease has this many keys in the range, and none of them was written after the revision. Needs level 0.6.
+        case leased(Int64, keys: Int, since: Int64)
     }
 
     package var key: [UInt8]
@@ -24,13 +26,17 @@ package struct TrackedRead: Hashable, Sendable {
         self.expectation = expectation
     }
 
-    package var interval: KeyInterval { KeyInterval(key, rangeEnd) }
+    /// The writes that can cause a conflict, for reservations.
+    package var interval: KeyInterval {
+        if case .leased(let lease, _, _) = expectation { KeyInterval(lease: lease) } else { KeyInterval(key, rangeEnd) }
+    }
 
     init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
         var kind = Int64(0)
         var keys = 0
         var number = Int64(0)
         var value = [UInt8]()
+        var lease = Int64(0)
         key = []
         rangeEnd = []
         var reader = ProtoReader(bytes)
@@ -42,6 +48,7 @@ package struct TrackedRead: Hashable, Sendable {
             case 4: keys = Int(truncatingIfNeeded: try reader.int64(tag))
             case 5: number = try reader.int64(tag)
             case 6: value = try reader.slice(tag).array
+            case 7: lease = try reader.int64(tag)
             default: try reader.skip(tag)
             }
         }
@@ -51,6 +58,7 @@ package struct TrackedRead: Hashable, Sendable {
         case 3: expectation = .keysAtLeast(keys)
         case 4: expectation = .size(keys: keys, bytes: Int(truncatingIfNeeded: number))
         case 5: expectation = .value(value)
+        case 6: expectation = .leased(lease, keys: keys, since: number)
         default: throw .truncated
         }
     }
@@ -63,6 +71,7 @@ package struct TrackedRead: Hashable, Sendable {
             case .keysAtLeast(let keys): (3, keys, 0)
             case .size(let keys, let bytes): (4, keys, Int64(bytes))
             case .value: (5, 0, 0)
+            case .leased(_, let keys, let revision): (6, keys, revision)
             }
         writer.int64(1, kind)
         writer.data(2, key)
@@ -70,5 +79,6 @@ package struct TrackedRead: Hashable, Sendable {
         writer.int64(4, Int64(keys))
         writer.int64(5, number)
         if case .value(let value) = expectation { writer.data(6, value) }
+        if case .leased(let lease, _, _) = expectation { writer.int64(7, lease) }
     }
 }

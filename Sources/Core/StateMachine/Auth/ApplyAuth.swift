@@ -32,72 +32,14 @@ extension StateMachine {
         return AuthorizedUser(name: caller.user, permissions: permissions)
     }
 
-    // MARK: Leases
-
-    /// Whether a user may add keys to a lease, revoke it, renew it, and list its keys: root, the user to whom it was
-    /// granted, and everyone who may write all its keys. A lease that does not exist is allowed for everyone, because
-    /// the request itself then returns the correct error.
-    package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
-        guard auth.isEnabled else { return true }
-        guard let permissions = auth.permissions(of: user) else { return false }
-        return isShared(id) || mayUse(id, AuthorizedUser(name: user, permissions: permissions))
-    }
-
-    /// Neither a renewal nor a further key affects the other keys of a shared lease, and the user has not chosen them.
-    private func isShared(_ id: Int64) -> Bool { sharedLease(id) != nil || lessor.lease(id)?.isShared == true }
-
-    private func mayUse(_ id: Int64, _ requester: AuthorizedUser) -> Bool {
-        if id == 0 || requester.permissions.isRoot { return true }
-        guard let lease = lessor.lease(id), lease.owner != requester.name else { return true }
-        if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester.name {
-            return true
-        }
-        let mayWriteAll = lease.keys.allSatisfy { key in
-            key.bytes.withUnsafeBytes { requester.permissions.allows(.write, key: $0) }
-        }
-        if mayWriteAll { lease.writer = (requester.name, auth.revision) }
-        return mayWriteAll
-    }
-
-    /// Checks the lease of a revocation.
-    ///
-    /// - Throws: `permissionDenied`.
-    func checkLease(_ id: Int64, _ requester: AuthorizedUser?) throws(ApplyError) {
-        if let requester, !mayUse(id, requester) { throw .permissionDenied }
-    }
-
-    /// Checks the lease to which a put adds its key.
-    ///
-    /// - Throws: `permissionDenied`.
-    func checkLease(of put: PutRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
-        if put.lease == 0 || !auth.isEnabled { return }
-        if !isShared(put.lease) { try checkLease(put.lease, requester) }
-        // The new key may be one that the other user may not write.
-        if let lease = lessor.lease(put.lease), lease.writer?.user != requester?.name { lease.writer = nil }
-    }
-
-    /// Checks the leases of all puts, whichever branch will run.
-    ///
-    /// - Throws: `permissionDenied`.
-    func checkLeases(_ txn: TxnRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
-        if !auth.isEnabled { return }
-        for operations in [txn.success, txn.failure] {
-            for operation in operations {
-                switch operation {
-                case .put(let put): try checkLease(of: put, requester)
-                case .txn(let nested): try checkLeases(nested, requester)
-                case .range, .deleteRange, .none: break
-                }
-            }
-        }
-    }
-
-    // MARK: Commands
-
     func applyAuth(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let mayTakePermissions = [.userRevokeRole, .roleDelete, .roleGrantPermission, .roleRevokePermission].contains(
+            kind)
+        let before = mayTakePermissions ? auth : nil
         let change = try auth.apply(kind, body)
+        if let before { disownLeases(lostSince: before) }
         // A new user of the same name is a different user.
-        if let change, kind == .userDelete { lessor.disown(change.name) }
+        if let change, kind == .userDelete { lessor.disown { $0.owner == change.name } }
         return ApplyResult(
             revision: store.currentRevision,
             effect: change.map(ApplyEffect.authChanged) ?? .none)

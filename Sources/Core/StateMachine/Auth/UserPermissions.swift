@@ -30,6 +30,10 @@ package struct UserPermissions: Sendable, Equatable {
         isRoot || (access == .read ? readable : writable).covers(key, rangeEnd)
     }
 
+    func allows(_ access: Access, _ key: LeaseKey) -> Bool { key.bytes.withUnsafeBytes { allows(access, key: $0) } }
+
+    var mayWriteNothing: Bool { !isRoot && writable == KeySpans([]) }
+
     /// Checks a command before it is proposed, and when it is applied. The permission that a command needs is decided
     /// only in `Command.Kind.requiredPermission`.
     ///
@@ -110,7 +114,7 @@ extension Command.Kind {
         case anyUser
         /// Access to the keys in the message. Leases of its puts are checked like `lease`.
         case keys
-        /// The caller owns the lease, or may write all its keys.
+        /// The caller may use the lease (LeaseAccess.swift).
         case lease
         /// Anyone may list alarms, only root may change them.
         case alarm
@@ -133,7 +137,7 @@ extension Command.Kind {
             .root
         case .pluginChunk, .pluginSet, .pluginActivate: .root
         // Only members propose these, with origin `core`.
-        case .pluginVote, .pluginConclude: .root
+        case .pluginVote, .pluginConclude, .pluginLogin: .root
         }
     }
 }

@@ -17,11 +17,14 @@ extension Command.Kind {
 }
 
 extension StateMachine {
-    /// Rejects a request of a client or a timer that was evaluated by plugins other than the active ones.
+    /// Rejects a request that was evaluated by plugins other than the active ones. A command of the core was evaluated if it has
+    /// additions.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {
-        if command.origin != .core, command.kind.isBoundToActivation { throw .pluginsChanged }
+        if command.origin != .core || !command.additions.isEmpty, command.kind.isBoundToActivation {
+            throw .pluginsChanged
+        }
     }
 
     func applyPlugins(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
@@ -53,6 +56,7 @@ extension StateMachine {
                 by: MemberID(request.member),
                 rejection: request.rejection, revision: store.currentRevision)
             if let ended { effect = .pluginsDecided(ended) }
+        case .pluginLogin: effect = .pluginLogin(try PluginLogin(body))
         default: throw .unknownCommand
         }
         return ApplyResult(revision: store.currentRevision, body: response, effect: effect)

@@ -43,7 +43,7 @@ extension StateMachine {
         result.succeeds = plan.succeeds
         result.paths = plan.paths
         openAdditions = OpenAdditions(writes: [], leases: additions.leases, now: .never)
-        try check(additions.leases, plan.added, command)
+        try check(additions.leases, plan.added, command, requester)
         let (unmet, forbids) = try evaluate(command.requirements, command.kind, command.body, plan)
         result.unmet = unmet
         if forbids { throw .requirementNotMet }

@@ -69,7 +69,7 @@ extension AuditRecordJSON {
     }
 
     private func addValue(_ op: PluginOp, _ level: AuditJSONOptions.Level, before end: Int) -> Bool {
-        let isSecret = options.secrets.cover(op.key, op.rangeEnd)
+        let isSecret = options.secrets.cover(op)
         let isShown = level == .full && !isSecret && form < .withoutValues
         if isShown && out.count + op.value.count > end { return false }
         if !isSecret || key != nil { hash("value", op.value) }

@@ -8,8 +8,7 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// Unchecked: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
-/// between. `hooks`, `recordPlan`, `recordLevels` and `differences` change only while the set is checked, before other
+/// Unchecked: `hooks`, `recordPlan`, `recordLevels` and `differences` change only while the set is checked, before other
 /// threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     private let owner = ThreadOwner()
@@ -19,6 +18,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let manifest: PluginManifest
     package let binding: PluginBinding
     package let package: PluginPackage
+    package let libraries: [PluginLibrary]
     package let mode: PluginMode
     package let order: Int
     /// The id of the plugin that this one is compared with, or nil.
@@ -55,7 +55,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     let placeholders: Set<Int>
     package let files: [ConfiguredFile]
     let keySets: Mutex<KeySetCache>
-    let sources: OpaquePointer
+    let sources: LuaSources
     let prefixes: [[UInt8]]
     private let authzRPCs: RPCSet
     private let admissionRPCs: RPCSet
@@ -73,13 +73,27 @@ package final class LoadedPlugin: @unchecked Sendable {
         hooks.contains(.timer) && mode != .shadow ? manifest.timers.merging(binding.timers) { $1 } : [:]
     }
 
+    /// The jobs that can run, by name.
+    package var jobs: [String: JobSchedule] { hooks.contains(.job) && mode != .shadow ? manifest.jobs : [:] }
+
+    /// Whether its `admit_mutate` hook sees the keys that the member deletes by itself. Only a plugin that writes can do
+    /// anything about them, and they have no caller that a binding could match.
+    var followsEnds: Bool {
+        hooks.contains(.admitMutate) && !manifest.writes.isEmpty && admissionRPCs.contains(.leaseExpire)
+            && match.users == nil && match.roles == nil
+    }
+
+    /// The digests of all its code.
+    var codeDigests: [String] { [package.digest] + libraries.map(\.package.digest) }
+
     /// Checks a binding against its package.
     ///
     /// - Parameter previous: the binding with this id in the set that is replaced. Its store, counters and sinks are
     ///   kept, and its metrics if their declarations are unchanged.
     /// - Throws: the first error with its location.
     package init(
-        _ binding: PluginBinding, package: PluginPackage, manifest: PluginManifest, environment: PluginEnvironment,
+        _ binding: PluginBinding, package: PluginPackage, manifest: PluginManifest, libraries: [PluginLibrary] = [],
+        environment: PluginEnvironment,
         previous: LoadedPlugin?
     ) throws(PluginError) {
         id = binding.id
@@ -87,6 +101,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         self.binding = binding
         self.package = package
         self.manifest = manifest
+        self.libraries = libraries
         self.environment = environment
         mode = binding.mode
         order = binding.order ?? manifest.priority
@@ -153,11 +168,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         let series = previous.flatMap { $0.metrics.declarations == manifest.metrics ? $0.metrics : nil }
         metrics = series ?? MetricRegistry(manifest.metrics)
         keySets = Mutex(KeySetCache())
-        sources = Self.sources(package)
-    }
-
-    deinit {
-        moonraft_sources_destroy(sources)
+        sources = LuaSources(package, libraries)
     }
 
     private static func checkBudget(
@@ -179,16 +190,6 @@ package final class LoadedPlugin: @unchecked Sendable {
                 "memory",
                 "from \(SettingText.text(size: limits.minimumMemory)) to \(SettingText.text(size: limits.maxMemory))")
         }
-    }
-
-    private static func sources(_ package: PluginPackage) -> OpaquePointer {
-        guard let sources = moonraft_sources_create() else { preconditionFailure("out of memory for plugin sources") }
-        for (module, file) in package.modules {
-            file.bytes.withUnsafeBufferPointer {
-                moonraft_sources_add(sources, module, package.chunk(file), $0.baseAddress, $0.count)
-            }
-        }
-        return sources
     }
 
     private static func check(
@@ -293,13 +294,13 @@ package final class LoadedPlugin: @unchecked Sendable {
         environment.log(PluginLogEntry(plugin: id, level: level, message: message, fields: fields))
     }
 
-    /// Logs why a step of a timer has not taken effect.
-    package func logTimer(_ timer: String, _ reason: String) {
-        logBounded(.error, "timer failed", [("timer", timer), ("reason", reason)])
+    /// Logs why a step of a timer or a job has not taken effect.
+    package func logFailedStep(of name: String, _ hook: PluginHook, _ reason: String) {
+        logBounded(.error, "\(hook.name) failed", [(hook.name, name), ("reason", reason)])
     }
 
     /// Logs something that clients can cause as often as they like.
-    func logBounded(
+    package func logBounded(
         _ level: PluginLogEntry.Level, _ message: String, _ fields: @autoclosure () -> [(name: String, value: String)]
     ) {
         guard let dropped = shared.takeLine(now: environment.clock.monotonic()) else { return }

@@ -12,6 +12,9 @@ package final class PluginSharedState: Sendable {
             past: [HookStatistics](repeating: HookStatistics(), count: PluginHook.allCases.count)
         ))
     private let statistics = Mutex(Statistics())
+    private let scripts = Mutex([String: ScriptStatistics]())
+    /// The conflicts of its admission hooks.
+    package let hookConflicts = ScriptStatistics()
     private let remoteSinks = Mutex([String: SinkDelivery]())
     private let logBucket = Mutex((tokens: -1.0, last: 0.0))
     private let boundedLines = Mutex(LogRateLimit())
@@ -49,6 +52,17 @@ package final class PluginSharedState: Sendable {
         }
     }
 
+    /// The statistics of a script that the manifest declares.
+    package func statistics(of function: String, _ hook: PluginHook) -> ScriptStatistics {
+        scripts.withLock { scripts in
+            let name = "\(hook.name) \(function)"
+            if let known = scripts[name] { return known }
+            let new = ScriptStatistics()
+            scripts[name] = new
+            return new
+        }
+    }
+
     func memory(_ bytes: Int, of counters: HookCounters) {
         statistics.withLock { $0.memory[ObjectIdentifier(counters)] = bytes }
     }
@@ -74,11 +88,11 @@ package final class PluginSharedState: Sendable {
     func warned(_ text: String, now: Double) { statistics.withLock { $0.lastWarning = (text, now) } }
 
     /// The last warning, if it is not older than ``warningSeconds``.
-    func recentWarning(now: Double) -> String? {
+    package func recentWarning(now: Double) -> String? {
         statistics.withLock { $0.lastWarning }.flatMap { now - $0.time <= Self.warningSeconds ? $0.text : nil }
     }
 
-    /// How long the status of a member shows a warning.
+    /// How long `plugin status` shows a warning.
     private static let warningSeconds = 3600.0
 
     package var memoryBytes: Int { statistics.withLock { $0.memory.values.reduce(0, +) } }

@@ -66,3 +66,16 @@ package struct SharedBindings: Sendable {
     }
 
 }
+
+extension SharedBindings {
+    /// The libraries that a package of this set requires.
+    package func libraries(of manifest: PluginManifest) throws(PluginError) -> [PluginLibrary] {
+        try manifest.libraries.map { name throws(PluginError) in
+            guard let library = packages[name] else {
+                throw PluginError(
+                    message: "\(manifest.name) requires the library \"\(name)\", which the set does not have")
+            }
+            return try PluginLibrary(library)
+        }
+    }
+}

@@ -1,6 +1,11 @@
+import MoonraftKVCodec
+import MoonraftStateMachine
+
 /// What one call of a hook has done besides returning. The host functions fill it, and it is cleared before the next call.
 package struct HookNotes {
     static let maxKeyBytesSet = 16 << 20
+
+    package init() {}
 
     /// From `req:warn`, `req:annotate` and `req:require`.
     package var warnings: [String] = []
@@ -14,6 +19,13 @@ package struct HookNotes {
     var hasReadMetadata = false
     /// Secret values that it has read from the store.
     var secretsRead = SecretsRead()
+    /// Whether it has got a secret value, from the store or from the request. What it writes then counts as secret.
+    package var hasSeenSecret = false
+    /// The ranges that it has read while it could see the writes of earlier scripts.
+    var readRanges: [KeyInterval] = []
+    /// From `job.report`: the first ones, and the number of all.
+    package var findings: [JobState.Finding] = []
+    package var findingCount: UInt64 = 0
     /// Bytes of the keys that its setters have passed. The view keeps each of them until the request ends, even if the next
     /// call replaces it.
     var keyBytesSet = 0
@@ -24,6 +36,10 @@ package struct HookNotes {
     mutating func clear() {
         keyBytesSet = 0
         hasRead = false
+        hasSeenSecret = false
+        findingCount = 0
+        if !findings.isEmpty { findings.removeAll() }
+        if !readRanges.isEmpty { readRanges.removeAll() }
         hasReadMetadata = false
         if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
         if !warnings.isEmpty { warnings.removeAll() }

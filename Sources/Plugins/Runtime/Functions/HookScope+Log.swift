@@ -59,7 +59,7 @@ extension HookScope {
     private func findSecrets(in text: inout SecretText) -> Bool {
         if environment.secrets.isEmpty { return true }
         if notes.secretsRead.bytes > SecretsRead.maxBytes { return false }
-        for op in request.ops where environment.secrets.cover(op.key, op.rangeEnd) { text.findChunks(of: op.value) }
+        for op in request.ops where environment.secrets.cover(op) { text.findChunks(of: op.value) }
         for value in notes.secretsRead.values { text.findChunks(of: value) }
         return true
     }

@@ -44,7 +44,9 @@ package final class HookScope {
     var reads: ReadSet?
     /// The writes of other requests that tracked reads see; nil if they see only applied ones.
     var pending: PendingWrites?
-    /// The procedure or timer that runs, and the string that it has returned.
+    /// The writes of earlier scripts that the running hook sees, because it writes the same keys.
+    var visibleWrites: [PluginOp] = []
+    /// The procedure, timer or job that runs, and the string that it has returned.
     var script: ScriptCall?
     var scriptResult: [UInt8]?
     /// Whether a setter has changed an operation.
@@ -56,6 +58,7 @@ package final class HookScope {
 
     /// Size of the keys and values of the request's operations.
     private(set) var requestBytes = 0
+    private var extraBytes = 0
 
     private var viewIdentity: PluginIdentity?
     package private(set) var identity = PluginIdentity()
@@ -108,14 +111,19 @@ package final class HookScope {
         if request.ttl != 0 { set(MOONRAFT_INT_TTL, request.ttl) }
         if request.lease != 0 { set(MOONRAFT_INT_LEASE, request.lease) }
         if let keys = request.leaseKeys { set(MOONRAFT_INT_LEASE_KEYS, Int64(keys) + 1) }
+        extraBytes = request.endsLease ? request.ops.count * Self.bytesForEachEndingKey : 0
         show(request.ops)
     }
+
+    /// What each key of an ending lease adds to the size from which the budgets follow. A script must be able to read all of
+    /// them, because nobody can make a lease end in parts.
+    private static let bytesForEachEndingKey = 512
 
     func showOps() { show(request.ops) }
 
     private func show(_ ops: [PluginOp]) {
         moonraft_view_clear_ops(view)
-        requestBytes = 0
+        requestBytes = extraBytes
         ops.withUnsafeBufferPointer { ops in
             guard let first = ops.baseAddress, !ops.isEmpty else { return }
             for i in ops.indices { show(first + i) }
@@ -203,7 +211,8 @@ package final class HookScope {
         if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
         return TrackedStore(
             store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
-            pending: tracksReads ? pending : nil, ops: request.ops, ownWrites: notes.added)
+            pending: tracksReads ? pending : nil, ops: request.ops,
+            ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added)
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

@@ -17,13 +17,16 @@ extension HostFunction {
         /// Implemented in CLua.
         var isNative = false
         package var isDriver = false
+        /// Returns one page of pairs, and scripts get an iterator over all pages (CLua/iterator.c).
+        var isPaged = false
         package let parameters: [Parameter]
         package let returns: [String]
         package let summary: String
 
         package init(
             _ module: String, _ name: String, _ phases: HookSet, _ parameters: [Parameter], returns: [String] = [],
-            needs capability: PluginCapability? = nil, native: Bool = false, driver: Bool = false, _ summary: String
+            needs capability: PluginCapability? = nil, native: Bool = false, driver: Bool = false, paged: Bool = false,
+            _ summary: String
         ) {
             self.module = module
             self.name = name
@@ -33,6 +36,7 @@ extension HostFunction {
             self.capability = capability
             isNative = native
             isDriver = driver
+            isPaged = paged
             self.summary = summary
         }
 

@@ -15,8 +15,9 @@ package enum HostFunction: Int32, CaseIterable {
     case storeGet, storeSet, storeDelete, storeIncrement
     case limitTake
     case metricIncrement, metricSet, metricObserve, metricFromRecords
-    case kvGet, kvRange, kvCount, kvStats, kvFirst, kvAge, kvRevision, kvPut, kvDelete
+    case kvGet, kvRange, kvPairs, kvCount, kvStats, kvFirst, kvAge, kvRevision, kvPut, kvDelete
     case leaseGet
+    case jobReport
     case stateGet, stateSet, stateIncrement
     case jwtKeys, jwtVerify, bcryptVerify
     case sinkOpen, sinkWrite, sinkProblem, sinkRecords, recordsWrite, sinkChanges
@@ -24,7 +25,7 @@ package enum HostFunction: Int32, CaseIterable {
     case filePath, fileRead
     case requestWarn, requestAnnotate, requestRequire
     case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit, opSetTTL
-    case opPut, opDelete, opRequire, opWillRun
+    case opPut, opDelete, opRequire, opWillRun, opDeleted, opPrevious
     case credentialMetadata
     case recordDecisions, recordJSON, recordCount
     // Only in the driver VM of a test file.
@@ -43,11 +44,14 @@ package enum HostFunction: Int32, CaseIterable {
     /// This switch has no default, so the compiler asks about each new function.
     var footprint: Footprint {
         switch self {
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet: .readsStore
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet, .kvPairs,
+            .opDeleted, .opPrevious:
+            .readsStore
         case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
             .metricSet, .metricObserve, .logDebug, .logInfo, .logWarn, .logError:
             .sideEffect
-        case .hookSkip, .hookPure, .hookRecords, .hookChanges, .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray,
+        case .jobReport, .hookSkip, .hookPure, .hookRecords, .hookChanges, .jsonEncode, .jsonDecode, .jsonArray,
+            .jsonIsArray,
             .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch,
             .compiledFind, .compiledReplace, .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet,
             .protobufList, .kubernetesObject, .base64Encode, .base64Decode, .hexEncode, .hexDecode, .hashSHA256,
@@ -240,19 +244,40 @@ extension HostFunction {
                 "Makes rec:count() feed this counter or histogram.")
         case .kvGet:
             Definition(
-                "kv", "get", .reading, [.init("key", "string")], returns: ["moonraft.kv?"], needs: .kvRead,
+                "kv", "get", .reading, [.init("key", "string"), .init("options?", "moonraft.read_options")],
+                returns: ["moonraft.kv?"], needs: .kvRead,
                 "A key of the store.")
         case .kvRange:
             Definition(
                 "kv", "range", .reading, [.init("query", "moonraft.range")], returns: ["moonraft.kv[]", "boolean"],
                 needs: .kvRead, "At most 100 keys and 1 MiB; true when there are more.")
+        case .kvPairs:
+            Definition(
+                "kv", "pairs", .reading, [.init("query", "moonraft.range")], returns: ["fun(): moonraft.kv?"],
+                needs: .kvRead, paged: true,
+                "An iterator over all pairs of a range, in the order of their keys.")
+        case .jobReport:
+            Definition(
+                "job", "report", .job, [.init("key", "string"), .init("text", "string")],
+                "Reports a key to the operator, if the step commits.")
+        case .opDeleted:
+            Definition(
+                ":op", "deleted", [.admitMutate, .admitValidate], [.init("prefix", "string")],
+                returns: ["fun(): moonraft.kv?"], needs: .kvRead, paged: true,
+                "An iterator over the pairs that this op deletes below a prefix; empty if it is no delete, or does not run."
+            )
+        case .opPrevious:
+            Definition(
+                ":op", "previous", [.admitMutate, .admitValidate], [], returns: ["moonraft.kv?"], needs: .kvRead,
+                "The pair with this op's key, after the writes that come before the op in its request.")
         case .kvCount:
             Definition(
                 "kv", "count", .reading, [.init("query", "moonraft.range")], returns: ["integer"], needs: .kvRead,
                 "The number of keys, counted up to the limit.")
         case .kvStats:
             Definition(
-                "kv", "stats", .reading, [.init("prefix", "string")], returns: ["{keys: integer, bytes: integer}"],
+                "kv", "stats", .reading, [.init("prefix", "string"), .init("options?", "{tracked: boolean?}")],
+                returns: ["{keys: integer, bytes: integer}"],
                 needs: .kvRead, "The number of keys below a prefix, and the bytes of these keys and their values.")
         case .kvFirst:
             Definition(

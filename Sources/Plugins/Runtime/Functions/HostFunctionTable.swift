@@ -9,7 +9,8 @@ package enum HostFunctionTable {
 
     /// The functions for a test file: pure functions and the test library.
     package static func makeForTests() -> UnsafeMutableBufferPointer<moonraft_function> {
-        make { definition in definition.isDriver || definition.isNative || ["hash", "time"].contains(definition.module)
+        make { definition in
+            definition.isDriver || definition.isNative || ["hash", "time", "log"].contains(definition.module)
         }
     }
 
@@ -23,7 +24,8 @@ package enum HostFunctionTable {
             buffer.initializeElement(
                 at: i,
                 to: moonraft_function(
-                    module: entry.module, name: entry.name, id: id, phases: entry.definition.phases.rawValue))
+                    module: entry.module, name: entry.name, id: id, phases: entry.definition.phases.rawValue,
+                    is_paged: entry.definition.isPaged ? 1 : 0))
         }
         return buffer
     }

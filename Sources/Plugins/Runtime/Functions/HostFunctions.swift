@@ -66,7 +66,7 @@ final class HostFunctions {
     func pushValue(of operation: Int) {
         guard let vm else { return }
         let ops = context.scope.request.ops
-        guard ops.indices.contains(operation), !context.hides(ops[operation].key, ops[operation].rangeEnd) else {
+        guard ops.indices.contains(operation), context.mayRead(ops[operation]) else {
             return moonraft_vm_return_nil(vm)
         }
         if context.scope.hidesValues { context.scope.hasReadHiddenValue = true }
@@ -104,8 +104,10 @@ final class HostFunctions {
         case .secretVerifyBcrypt: try tokens.verifyBcrypt(context.secret(call, 0), call)
         case .storeGet, .storeSet, .storeDelete, .storeIncrement: try StoreFunctions.store(function, call, context)
         case .limitTake: try StoreFunctions.take(call, context)
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun:
-            try StoreFunctions.kv(function, call, context)
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .kvPairs, .opWillRun, .opDeleted,
+            .opPrevious:
+            try ReadFunctions.run(function, call, context)
+        case .jobReport: try JobFunctions.report(call, context)
         case .leaseGet: try LeaseFunctions.get(call, context)
         case .stateGet, .stateSet, .stateIncrement: try StateFunctions.run(function, call, context)
         case .metricIncrement, .metricSet, .metricObserve: try metrics.update(function, call)

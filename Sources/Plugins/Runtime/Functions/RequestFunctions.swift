@@ -34,7 +34,7 @@ enum RequestFunctions {
         let index = try call.handle(0, MOONRAFT_HANDLE_OP, "self")
         guard scope.request.ops.indices.contains(index) else { throw HostError("this request has no such op") }
         let before = scope.request.ops[index]
-        guard scope.request.rpc != .leaseRevoke || before.author != nil else {
+        guard !(scope.request.endsLease || scope.request.isForced) || before.author != nil else {
             throw HostError("the keys of a lease cannot be changed")
         }
         let kind = scope.request.ops[index].kind
@@ -84,6 +84,9 @@ enum RequestFunctions {
             scope.request.ops[index] = before
             throw scope.refuse("it moves a write of \(author.id) outside its prefixes", detail: HookScope.shown(key))
         }
+        let takesSecret =
+            isKey ? scope.environment.secrets.cover(before) : scope.notes.hasSeenSecret && function == .opSetValue
+        if takesSecret { scope.request.ops[index].isSecret = true }
         scope.isChanged = true
         scope.updateOp(index)
     }

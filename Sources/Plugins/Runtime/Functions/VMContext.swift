@@ -43,8 +43,18 @@ package final class VMContext {
     /// Whether the scripts may read the value of a key. A secret one is recorded, so it can be redacted from messages.
     func mayRead(_ kv: PluginKeyValue) -> Bool {
         if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(kv.key) { return true }
-        if role != .events { scope.notes.secretsRead.add(kv.value) }
-        return role != .events
+        if role == .events { return false }
+        scope.notes.secretsRead.add(kv.value)
+        scope.notes.hasSeenSecret = true
+        return true
+    }
+
+    /// The same for the value of an operation.
+    func mayRead(_ op: PluginOp) -> Bool {
+        if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(op) { return true }
+        if role == .events { return false }
+        scope.notes.hasSeenSecret = true
+        return true
     }
 
     /// The bytes of the secret at an argument.

@@ -26,7 +26,9 @@ enum WriteFunctions {
         } else if call.isString(first) {
             op.key = try call.array(first, "key")
         } else {
-            (op.key, op.rangeEnd) = try StoreFunctions.range(call.any(first))
+            let keys = try QueryTable(keys: call.any(first))
+            op.key = keys.key
+            op.rangeEnd = keys.end
         }
         guard !op.key.isEmpty else { throw HostError("key must not be empty") }
         let author = context.plugin.author
@@ -40,8 +42,9 @@ enum WriteFunctions {
 
     private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
         let earlier = scope.request.added
-        guard earlier.count + scope.notes.added.count < Additions.maxWrites else {
-            throw scope.refuse("it adds more than \(Additions.maxWrites) writes to one request")
+        let limit = Additions.maxWrites + (scope.reads?.extraLimit ?? 0)
+        guard earlier.count + scope.notes.added.count < limit else {
+            throw scope.refuse("it adds more than \(limit) writes to one request")
         }
         if scope.notes.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
         guard scope.addedBytes + op.bytes <= maxBytes else {

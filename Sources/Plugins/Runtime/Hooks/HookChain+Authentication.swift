@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftStateMachine
 
 extension HookChain {
     /// Runs the `authn` hooks in order. On an event loop, a password returns `needsWorker`, because bcrypt would block
@@ -13,6 +14,7 @@ extension HookChain {
         case .password(_, let password):
             guard role == .worker else { return .needsWorker }
             scope.password = password
+        case .login(let login): return checkAgain(login, request)
         case .token(let token):
             let key = TokenCache.key(token, request)
             if let known = tokens.find(key, now: clock.now()) {
@@ -40,6 +42,33 @@ extension HookChain {
         return .pass
     }
 
+    /// Decides whether a login still holds. Only the plugin that has accepted it is asked. The caller keeps the result until
+    /// ``identityHolds``.
+    private func checkAgain(_ login: PluginLogin, _ request: AuthnRequest) -> AuthnOutcome {
+        let end = login.expires ?? .infinity
+        guard let link = links[0].first(where: { $0.plugin.id == login.plugin && $0.plugin.mode == .enforce }),
+            clock.now() < end
+        else { return .pass }
+        if login.session.isEmpty {
+            guard link.plugin.loginFingerprint == login.fingerprint else { return .pass }
+            identityHolds = end
+            return .identity(
+                PluginIdentity(
+                    user: login.user, roles: login.roles, peer: request.peer, source: .plugin, expires: login.expires))
+        }
+        scope.token = login.session
+        scope.metadata = request.metadata
+        defer {
+            scope.token = nil
+            scope.metadata = []
+        }
+        show(request)
+        let outcome = authenticateOne(link.plugin, link.vm, request, nil) ?? .pass
+        if case .identity(let identity) = outcome, identity.user != login.user { return .pass }
+        identityHolds = min(identityHolds, end)
+        return outcome
+    }
+
     private func logRejection(_ plugin: LoadedPlugin, _ request: AuthnRequest, _ reason: String) {
         plugin.logBounded(.warning, "credential rejected", described(request, reason))
     }
@@ -50,6 +79,7 @@ extension HookChain {
         switch request.credential {
         case .password(let user, _): fields += [("kind", "password"), ("user", HookScope.shown(Array(user.utf8)))]
         case .token: fields.append(("kind", "token"))
+        case .login(let login): fields += [("kind", "session"), ("user", login.user)]
         }
         return fields + [("peer", request.peer), ("reason", reason)]
     }
@@ -63,6 +93,10 @@ extension HookChain {
             scope.setText(MOONRAFT_TEXT_CREDENTIAL, "password")
             scope.setText(MOONRAFT_TEXT_CREDENTIAL_USER, user)
             scope.set(MOONRAFT_INT_PASSWORD, Int64(SecretNumber.password))
+        case .login(let login):
+            scope.setText(MOONRAFT_TEXT_CREDENTIAL, "session")
+            scope.setText(MOONRAFT_TEXT_CREDENTIAL_USER, login.user)
+            scope.set(MOONRAFT_INT_TOKEN, Int64(SecretNumber.token))
         case .token:
             scope.setText(MOONRAFT_TEXT_CREDENTIAL, "token")
             scope.set(MOONRAFT_INT_TOKEN, Int64(SecretNumber.token))
@@ -91,7 +125,8 @@ extension HookChain {
             case .table(let value):
                 // The store may change at any moment, so an identity that depends on it is only kept if the plugin asks
                 // for it.
-                let (identity, cacheSeconds) = try Self.identity(value, request, cached: scope.notes.hasRead ? 0 : 60)
+                let (identity, cacheSeconds) = try Self.identity(
+                    value, request, by: plugin, cached: scope.notes.hasRead ? 0 : 60)
                 let now = clock.now()
                 if let expires = identity.expires, expires <= now {
                     throw PluginVM.Failure(kind: .result, message: "the identity has already expired")
@@ -99,8 +134,10 @@ extension HookChain {
                 note(plugin, .authn, .allow, vm: vm)
                 foundIdentity = identity
                 guard enforced else { return nil }
-                if let cacheKey, cacheSeconds > 0, !scope.notes.hasReadMetadata {
+                if cacheSeconds > 0, !scope.notes.hasReadMetadata {
                     identityHolds = min(now + cacheSeconds, identity.expires ?? .infinity)
+                }
+                if let cacheKey, identityHolds > 0 {
                     tokens.keep(
                         cacheKey, identity, until: identityHolds, now: now,
                         maximum: set.environment.limits.tokenCacheEntries)
@@ -117,7 +154,7 @@ extension HookChain {
     }
 
     private static func identity(
-        _ value: LuaValue, _ request: AuthnRequest, cached: Double
+        _ value: LuaValue, _ request: AuthnRequest, by plugin: LoadedPlugin, cached: Double
     ) throws(PluginVM.Failure) -> (PluginIdentity, cacheSeconds: Double) {
         func bad(_ text: String) -> PluginVM.Failure {
             PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
@@ -126,6 +163,7 @@ extension HookChain {
         var roles: [String] = []
         var expires: Double?
         var cache = cached
+        var session: [UInt8] = []
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "user":
@@ -144,6 +182,11 @@ extension HookChain {
             case "expires":
                 guard let number = pair.value.number, number.isFinite else { throw bad("expires must be a number") }
                 expires = number
+            case "session":
+                guard let bytes = pair.value.bytes, (1...256).contains(bytes.count) else {
+                    throw bad("session must be a string of 1 to 256 bytes")
+                }
+                session = bytes
             case "cache":
                 guard let number = pair.value.number, number >= 0 else {
                     throw bad("cache must be a number, not negative")
@@ -153,7 +196,15 @@ extension HookChain {
             }
         }
         guard !user.isEmpty else { throw bad("user is missing") }
-        let identity = PluginIdentity(user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires)
+        var login: PluginLogin?
+        if case .password = request.credential {
+            login = PluginLogin(
+                token: "", plugin: plugin.id, fingerprint: plugin.loginFingerprint, user: user, roles: roles,
+                expires: expires,
+                session: session)
+        }
+        let identity = PluginIdentity(
+            user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires, login: login)
         return (identity, cache)
     }
 }

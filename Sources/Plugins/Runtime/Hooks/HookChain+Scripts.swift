@@ -1,14 +1,14 @@
-// Procedures and timers. They run like `admit_mutate` hooks on a request that has no writes yet.
+// Procedures, timers and jobs. They run like `admit_mutate` hooks on a request that has no writes yet.
 
 import MoonraftRPC
 import MoonraftStateMachine
 
 extension HookChain {
-    /// Runs a procedure, or one step of a timer.
+    /// Runs a procedure, or one step of a timer or a job.
     ///
     /// - Parameter request: `script.request`. If the script succeeds, it becomes a transaction of the script's writes,
     ///   for the admission hooks.
-    /// - Returns: the decision, and the result of a procedure as JSON or the cursor of a timer.
+    /// - Returns: the decision, and the result of a procedure as JSON or the cursor.
     package func run(
         _ script: ScriptCall, _ request: inout PluginRequest, _ identity: PluginIdentity
     ) -> (decision: Decision, result: [UInt8]?) {
@@ -45,11 +45,15 @@ extension HookChain {
     /// Runs all hooks of a request at once, for a store that is never behind. It stops at the first one that does not
     /// allow the request.
     ///
-    /// - Parameter script: the procedure or timer that the request runs.
+    /// - Parameters:
+    ///   - script: the procedure, timer or job that the request runs.
+    ///   - ending: the keys of the lease that the request ends.
     package func evaluate(
-        _ request: inout PluginRequest, _ identity: PluginIdentity, script: ScriptCall? = nil, asksAuthz: Bool = true
+        _ request: inout PluginRequest, _ identity: PluginIdentity, script: ScriptCall? = nil, ending: LeaseKeys? = nil,
+        asksAuthz: Bool = true
     ) -> (decision: Decision, result: [UInt8]?) {
         beginRequest()
+        if let ending { track(ending, endedBy: request) }
         var decision: Decision = .allow
         var warnings = [String]()
         var result = [UInt8]?.none
@@ -63,6 +67,7 @@ extension HookChain {
         request.dropLeaseKeys()
         if let script {
             (decision, result) = run(script, &request, identity)
+            scriptNotes = scope.notes
             guard continues(decision), !request.ops.isEmpty else { return (decision, result) }
         }
         guard continues(mutate(&request, identity).decision), continues(validate(request, identity)) else {
@@ -73,7 +78,7 @@ extension HookChain {
 
     /// Why a script that has returned has no valid result.
     private func rejection(of script: ScriptCall, by plugin: LoadedPlugin, _ warnings: [String]) -> RPCStatus? {
-        if script.hook == .timer, scope.scriptResult?.count ?? 0 > TimerState.maxCursorBytes {
+        if script.hook != .procedure, scope.scriptResult?.count ?? 0 > TimerState.maxCursorBytes {
             let limit = TimerState.maxCursorBytes
             return RPCStatus(.failedPrecondition, plugin: plugin.id, "a cursor has at most \(limit) bytes")
         }
@@ -82,8 +87,8 @@ extension HookChain {
         }
         let text =
             "\(script.function) would make \(Ruling.writes(discarded)), but the plugin is in mode \(plugin.mode.rawValue)"
-        if script.hook == .procedure {
-            // A client that does not read warnings would believe that the call had taken effect.
+        if script.hook != .timer {
+            // A client that does not read warnings would believe that the call or the job had taken effect.
             return RPCStatus(.failedPrecondition, plugin: plugin.id, text)
         }
         plugin.logBounded(.info, "would write", [("hook", script.hook.name), ("reason", text)])

@@ -1,5 +1,6 @@
 import CMoonraftLua
 import MoonraftRPC
+import MoonraftStateMachine
 
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
@@ -32,7 +33,7 @@ package final class HookChain {
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
     let links: [[Link]]
-    /// The procedures and timers, by the id of their binding.
+    /// The procedures, timers and jobs, by the id of their binding.
     let scriptLinks: [String: [PluginHook: Link]]
     /// The side effects of the hooks so far, including those of earlier evaluations of the same request.
     package private(set) var sideEffects = SideEffects()
@@ -44,6 +45,12 @@ package final class HookChain {
     package internal(set) var identityHolds = 0.0
     /// The operations as the last `admit_mutate` hook changed them, if its changes were not kept.
     var discardedOps: [PluginOp]?
+    /// The traceback of the failure that is being decided about.
+    private var traceback: [String] = []
+    /// What the script of the last ``evaluate(_:_:script:ending:asksAuthz:)`` has noted.
+    package internal(set) var scriptNotes = HookNotes()
+    /// If set, only the binding with this id runs.
+    package var onlyPlugin: String?
     /// The identity that the last `authn` hook returned.
     var foundIdentity: PluginIdentity?
 
@@ -162,8 +169,8 @@ package final class HookChain {
     ///   - pending: the writes that tracked reads see besides the applied ones.
     ///   - earlier: from the previous evaluation of this request.
     package func beginRequest(hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil) {
+        if scope.reads != nil { scope.reads = nil }
         if set.tracksReads {
-            scope.reads = nil
             scope.pending = pending
             sideEffects = earlier ?? SideEffects()
         }
@@ -172,6 +179,23 @@ package final class HookChain {
         start = .first
         records = []
         if !requirements.isEmpty { requirements = [] }
+    }
+
+    /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it after
+    /// ``beginRequest(hasReadIndex:pending:earlier:)``.
+    package func track(_ keys: LeaseKeys, endedBy request: PluginRequest) {
+        let reader = (chain(.admitMutate) + chain(.admitValidate)).first {
+            $0.plugin.mode == .enforce && $0.rpcs.contains(request.rpc)
+        }
+        guard let reader, let store = scope.storeView else { return }
+        scope.reads = ReadSet(revision: store.revision)
+        scope.reads?.add(lease: request.lease, keys, by: reader.plugin.id)
+    }
+
+    /// The plugins that follow the keys of a forced request, and have rejected it or have failed.
+    package var missingFollowers: [String] {
+        records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)
+            .filter { set[$0]?.mode == .enforce && set[$0]?.followsEnds == true }
     }
 
     /// The plugins' requirements for the request; nil if they require nothing. Call it after the last hook.
@@ -241,6 +265,11 @@ package final class HookChain {
         let chain = chain(hook)
         for position in first..<chain.count {
             let link = chain[position]
+            if request.isForced, hook != .admitMutate || !link.plugin.followsEnds {
+                if !isShown { scope.request = request }
+                if let decision = runOnAddedWrites(hook, link, position, &warnings, identity) { return decision }
+                continue
+            }
             let runs = isAsked(link, request, identity, isShown: isShown)
             guard runs || !link.shadows.isEmpty else { continue }
             if !isShown {
@@ -257,6 +286,25 @@ package final class HookChain {
         return warnings.isEmpty ? .allow : .allow(warnings: warnings)
     }
 
+    /// Shows a hook only what scripts have added to a forced request, as a transaction. It cannot forbid the rest.
+    private func runOnAddedWrites(
+        _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String], _ identity: PluginIdentity
+    ) -> Decision? {
+        var whole = scope.request
+        let added = PluginRequest(rpc: .txn, ops: Array(whole.added))
+        guard !added.ops.isEmpty, isAsked(link, added, identity, isShown: false) else { return nil }
+        scope.request = added
+        scope.show(identity)
+        defer {
+            whole.ops.replaceSubrange(whole.added.indices, with: scope.request.ops)
+            scope.request = whole
+            if hook == .admitMutate { scope.show(identity) }
+        }
+        return link.shadows.isEmpty
+            ? runOne(hook, link, position, &warnings)
+            : runWithShadows(hook, link, position, &warnings, added, identity, runs: true)
+    }
+
     func chain(_ hook: PluginHook) -> [Link] { links[Int(hook.rawValue - PluginHook.authn.rawValue)] }
 
     /// Whether a plugin is bound to a request and its caller.
@@ -264,6 +312,7 @@ package final class HookChain {
     /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
     ///   and the changed ones count.
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
+        if let onlyPlugin, link.plugin.id != onlyPlugin { return false }
         if let script = scope.script {
             return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script)
         }
@@ -312,13 +361,18 @@ package final class HookChain {
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
         keepsChanges = ruling.keepsChanges
         carryOut(ruling, hook, link, &warnings)
-        return ruling.denial.map(Decision.deny)
+        // The keys end anyway. `missingFollowers` names the plugin.
+        return scope.request.isForced ? nil : ruling.denial.map(Decision.deny)
     }
 
     /// Calls a hook. Nil if it was stopped, and must run again after a wait.
     private func outcome(of hook: PluginHook, _ link: Link) -> HookOutcome? {
+        if hook == .admitMutate, scope.request.hidesEndingKeys, !link.plugin.manifest.writes.isEmpty {
+            let text = PluginRequest.tooManyEndingKeys
+            return .failed(detail: text, summary: text, isExcused: link.isOpen)
+        }
         do throws(PluginVM.Failure) {
-            let result = try call(hook, link)
+            let result = hook == .admitMutate ? try callAfterEarlierScripts(link) : try call(hook, link)
             if case .stopped = result { return nil }
             if link.isOpen { link.breaker.succeeded() }
             if case .rejected = result { return try rejection(by: hook, link.vm) }
@@ -326,6 +380,7 @@ package final class HookChain {
             return .allowed(
                 isChanged: HookSet.writing.contains(hook) && scope.isChanged, addedWrites: scope.notes.added.count)
         } catch {
+            traceback = error.traceback
             // A malformed rejection still rejects. It neither allows the request nor opens the breaker.
             return .failed(
                 detail: scope.withoutValues("\(error.kind.name): \(error.message)"),
@@ -360,7 +415,7 @@ package final class HookChain {
         }
     }
 
-    private func call(_ hook: PluginHook, _ link: Link) throws(PluginVM.Failure) -> PluginVM.Return {
+    func call(_ hook: PluginHook, _ link: Link) throws(PluginVM.Failure) -> PluginVM.Return {
         guard set.tracksReads else { return try callScriptOrHook(hook, link.vm) }
         let earlier = sideEffects.byLink.firstIndex { $0.link === link }
         if let earlier, !scope.replay.hasEffects { scope.replay.repeatEffects(of: sideEffects.byLink[earlier].replay) }
@@ -388,6 +443,7 @@ package final class HookChain {
     /// Appends the writes that a hook has added. The hook itself never sees them as operations, so it cannot trigger
     /// itself.
     private func appendAddedWrites() {
+        if scope.notes.hasSeenSecret { for i in scope.notes.added.indices { scope.notes.added[i].isSecret = true } }
         scope.request.ops += scope.notes.added
         scope.isChanged = true
         scope.showOps()
@@ -427,7 +483,8 @@ package final class HookChain {
     ) {
         var detail: DecisionRecord.Detail?
         if !text.isEmpty || !scope.notes.annotations.isEmpty {
-            detail = DecisionRecord.Detail(text: text, annotations: scope.notes.annotations)
+            detail = DecisionRecord.Detail(
+                text: text, annotations: scope.notes.annotations, traceback: exchange(&traceback, with: []))
         }
         records.append(
             DecisionRecord(

@@ -20,7 +20,7 @@ package enum PluginCheck {
                     ("reason", lintError.message),
                 ])
         }
-        guard plugin.mode != .off else { return }
+        guard plugin.mode != .off, !plugin.manifest.isLibrary else { return }
         var roles: [VMRole] = []
         if !plugin.hooks.isDisjoint(with: [.request, .scripts]) { roles.append(.request) }
         if !plugin.hooks.isDisjoint(with: [.audit, .onEvent, .metricsCollect, .health]) || roles.isEmpty {
@@ -49,8 +49,9 @@ package enum PluginCheck {
                 plugin.leaveRecords(to: plan)
             }
             try hooks(plugin, vm.hookNames)
-            try scripts(plugin, "procedures", declared: plugin.manifest.procedures, vm.scriptNames(.procedure))
-            try scripts(plugin, "timers", declared: Array(plugin.manifest.timers.keys), vm.scriptNames(.timer))
+            for hook in HookSet.scripts.hooks {
+                try scripts(plugin, hook.name + "s", declared: plugin.manifest.scripts(hook), vm.scriptNames(hook))
+            }
         }
     }
 

@@ -36,6 +36,11 @@ extension PluginSet {
 }
 
 extension LoadedPlugin {
+    /// Everything that influences whom its `authn` hook accepts.
+    var loginFingerprint: String {
+        ConfigurationDigest.short(codeDigests.joined() + configurationDigest.values) + configurationDigest.secrets
+    }
+
     /// Everything that influences the decisions of this binding.
     var fingerprint: String {
         func list<Items: Sequence>(_ name: String, _ items: Items?) -> String where Items.Element == String {
@@ -51,7 +56,12 @@ extension LoadedPlugin {
         let limits = PluginHook.mayOpen.map { "\(failurePolicy($0))" } + ["\(instructions) \(nanoseconds) \(memory)"]
         let aspects = [
             ("mode", mode.rawValue), ("order", "\(order)"),
-            ("files", String(package.digest.dropFirst("sha256:".count).prefix(16))),
+            (
+                "files",
+                libraries.isEmpty
+                    ? String(package.digest.dropFirst("sha256:".count).prefix(16))
+                    : ConfigurationDigest.short(codeDigests.joined())
+            ),
             ("match", ConfigurationDigest.short(match.joined(separator: "\n"))),
             ("configuration", configurationDigest.values), ("secrets", configurationDigest.secrets),
             ("limits", ConfigurationDigest.short(limits.joined(separator: " "))),

@@ -64,7 +64,32 @@ extension PluginSet {
             calls, errors, denies, warns, slow, skips, differences, duration, memory, rebuilds, logDropped,
             seriesDropped,
             sinkErrors, healthy, info,
-        ] + sinkMetricFamilies()
+        ] + scriptMetricFamilies() + sinkMetricFamilies()
+    }
+
+    private func scriptMetricFamilies() -> [MetricFamily] {
+        var calls = family("script_calls_total", .counter, "Calls of a procedure, and steps of a timer or a job.")
+        var rejections = family("script_rejections_total", .counter, "Calls that the procedure or a policy rejected.")
+        var failures = family("script_failures_total", .counter, "Calls and steps that failed.")
+        var conflicts = family("script_conflicts_total", .counter, "Evaluations whose reads had changed at apply.")
+        var success = family(
+            "script_last_success_timestamp_seconds", .gauge, "When a call or step last succeeded here.")
+        for plugin in plugins where plugin.mode != .off && plugin.shadowOf == nil {
+            for hook in HookSet.scripts.hooks {
+                for name in plugin.manifest.scripts(hook) {
+                    let labels = [("plugin", plugin.id), ("kind", hook.name), ("name", name)]
+                    let counts = plugin.shared.statistics(of: name, hook).counts
+                    add(&calls, labels, counts.calls, always: true)
+                    add(&rejections, labels, counts.rejections)
+                    add(&failures, labels, counts.failures, always: true)
+                    add(&conflicts, labels, counts.conflicts, always: true)
+                    if let time = counts.lastSuccess {
+                        success.samples.append(MetricSample(labels: labels, value: time))
+                    }
+                }
+            }
+        }
+        return calls.samples.isEmpty ? [] : [calls, rejections, failures, conflicts, success]
     }
 
     private func family(_ name: String, _ kind: MetricDeclaration.Kind, _ help: String) -> MetricFamily {

@@ -1,4 +1,6 @@
+import MoonraftKVCodec
 import MoonraftPluginSinks
+import MoonraftStateMachine
 
 /// All loaded and checked plugins of a node. Immutable and shared by the event loops. A reload replaces the whole set.
 package final class PluginSet: Sendable {
@@ -88,8 +90,14 @@ package final class PluginSet: Sendable {
                     location: binding.table["name"]?.location ?? binding.location,
                     message: "plugin.name: the package at \(path) is \"\(manifest.name)\"")
             }
+            let libraries =
+                if binding.isShared, let shared { try shared.libraries(of: manifest) } else {
+                    try PluginLibrary.beside(package, manifest)
+                }
             plugins.append(
-                try LoadedPlugin(binding, package: package, manifest: manifest, environment: environment, previous: old)
+                try LoadedPlugin(
+                    binding, package: package, manifest: manifest, libraries: libraries, environment: environment,
+                    previous: old)
             )
         }
         let ownPlugins = plugins.filter { !$0.binding.isShared }
@@ -161,7 +169,7 @@ package final class PluginSet: Sendable {
                 continue
             }
             // A fingerprint has too few bits of the secrets to stop somebody who searches for a match.
-            guard twin.fingerprint == plugin.fingerprint, twin.package.digest == plugin.package.digest,
+            guard twin.fingerprint == plugin.fingerprint, twin.codeDigests == plugin.codeDigests,
                 twin.secrets == plugin.secrets, twin.timers == plugin.timers
             else {
                 throw PluginError(
@@ -205,7 +213,18 @@ package final class PluginSet: Sendable {
     // MARK: - Selection
 
     package var isEmpty: Bool { plugins.isEmpty }
-    /// Whether a binding has this procedure or timer.
+    package subscript(id: String) -> LoadedPlugin? { plugins.first { $0.id == id } }
+
+    /// The keys whose end the enforced plugins must see.
+    package var followedKeys: [FollowedKeys] {
+        plugins.filter { $0.mode == .enforce && $0.followsEnds }.map { plugin in
+            FollowedKeys(
+                plugin: plugin.id,
+                intervals: (plugin.prefixes.isEmpty ? [[]] : plugin.prefixes).map(KeyInterval.init(prefix:)))
+        }
+    }
+
+    /// Whether a binding has this procedure, timer or job.
     package func has(_ script: ScriptCall) -> Bool {
         plugins.contains { $0.id == script.plugin && $0.manifest.declares(script) }
     }
@@ -296,17 +315,6 @@ package final class PluginSet: Sendable {
     }
 
     // MARK: - Statistics
-
-    /// One line for each plugin in mode `warn` that would have rejected a request in the last hour. Clients that show the
-    /// status of a member show them, too.
-    package var recentWarnings: [String] {
-        let now = environment.clock.monotonic()
-        return plugins.filter { $0.mode == .warn }.compactMap { plugin in
-            guard let text = plugin.shared.recentWarning(now: now) else { return nil }
-            let count = plugin.shared.hookStatistics.reduce(0) { $0 &+ $1.warns }
-            return "plugin \(plugin.id) warns: \(text) (\(count) so far)"
-        }
-    }
 
     /// Series of the plugins' own metrics, merged by name: two bindings of one package share a family.
     package func metricFamilies() -> [MetricFamily] {

@@ -15,6 +15,8 @@ final class PluginVM {
         var isBuild = false
         /// `init` has run and does not accept the configuration.
         var rejectsConfiguration = false
+        /// The calls in Lua that have led to it, innermost first.
+        var traceback: [String] = []
     }
 
     /// The return value of a hook.
@@ -93,7 +95,7 @@ final class PluginVM {
         options.hook_period = plugin.environment.hookPeriod
         options.functions = UnsafePointer(table.baseAddress)
         options.function_count = Int32(table.count)
-        options.sources = plugin.sources
+        options.sources = plugin.sources.pointer
         options.host.context = Unmanaged.passUnretained(functions).toOpaque()
         options.host.call = { context, id, arguments, count in
             guard let context else { return 1 }
@@ -187,7 +189,7 @@ final class PluginVM {
         return names
     }
 
-    /// The names of the functions in the entry table's `procedures` or `timers`.
+    /// The names of the functions in the entry table's `procedures`, `timers` or `jobs`.
     func scriptNames(_ hook: PluginHook) -> [String] {
         guard let handle, moonraft_vm_script_names(handle, hook.rawValue) == MOONRAFT_OK.int32 else { return [] }
         let outcome = moonraft_vm_outcome(handle).pointee
@@ -264,7 +266,7 @@ final class PluginVM {
             .error, "hook failed",
             [("hook", hook.name)] + name + [
                 ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message)),
-            ])
+            ] + (failure.traceback.count > 1 ? [("traceback", failure.traceback.joined(separator: " < "))] : []))
         throw failure
     }
 
@@ -352,7 +354,11 @@ final class PluginVM {
         guard let handle else { return Failure(kind: kind, message: "no VM") }
         let outcome = moonraft_vm_outcome(handle).pointee
         let text = String(decoding: UnsafeBufferPointer(start: outcome.text, count: outcome.text_count), as: UTF8.self)
-        return Failure(kind: kind, message: text, isRejection: outcome.verdict == MOONRAFT_VERDICT_BAD_REJECTION.int32)
+        let lines = UnsafeBufferPointer(start: outcome.traceback, count: outcome.traceback_count).split(
+            separator: UInt8(ascii: "\n"))
+        return Failure(
+            kind: kind, message: text, isRejection: outcome.verdict == MOONRAFT_VERDICT_BAD_REJECTION.int32,
+            traceback: lines.map { String(decoding: $0, as: UTF8.self) })
     }
 
     /// Updates the memory gauge. Call it periodically, not for each request.

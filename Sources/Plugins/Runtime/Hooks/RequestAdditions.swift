@@ -4,10 +4,13 @@ extension PluginRequest {
     /// The additions for the request's entry, after the last hook; nil if it needs none. Puts with a lifetime get their
     /// lease.
     ///
-    /// - Parameter lease: chooses the lease for a lifetime in seconds and a number of keys. It is asked once for each
-    ///   lifetime, so a key and its index entry expire in the same revision.
+    /// - Parameters:
+    ///   - call: the key of the procedure whose writes these are.
+    ///   - lease: chooses the lease for a lifetime in seconds and a number of keys. It is asked once for each lifetime, so a key
+    ///     and its index entry expire in the same revision.
     package mutating func additions(
-        reads: ReadSet?, requirements: RequestRequirements?, lease: (Int64, _ keys: Int) -> SharedLease
+        reads: ReadSet?, requirements: RequestRequirements?, call: [UInt8]? = nil,
+        lease: (Int64, _ keys: Int) -> SharedLease
     ) -> Additions? {
         let reads = reads?.reads ?? []
         let isExtended = ops.contains { $0.author != nil || $0.ttl != 0 }
@@ -25,11 +28,20 @@ extension PluginRequest {
             }
         }
         additions.writes = added.map { op in
-            AddedWrite(
+            var write = AddedWrite(
                 author: op.author?.id ?? "", path: op.path, key: op.key, rangeEnd: op.rangeEnd,
                 value: op.kind == .put ? op.value : nil, lease: op.lease)
+            if op.lease != 0, op.ttl == 0 { write.cause = call ?? cause(of: op) }
+            return write
         }
         return additions
+    }
+
+    /// The key of the client's write to which a script has added this one; empty if there is no client.
+    package func cause(of added: PluginOp) -> [UInt8] {
+        if isForced { return [] }
+        let writes = ops.lazy.filter { $0.author == nil && $0.isWrite }
+        return (writes.first { $0.path == added.path } ?? writes.first)?.key ?? []
     }
 }
 

@@ -8,11 +8,14 @@ struct LuaVocabulary {
     private let metrics: [MetricDeclaration]
     private let packageName: String
     private let modules: [String]
+    private let libraryNames: [String]
     private let hooks: HookSet
     let config: LuaShape
 
     init(_ manifest: PluginManifest, _ package: PluginPackage) {
-        capabilities = manifest.capabilities
+        // The plugin that requires a library decides what it may do.
+        capabilities = manifest.isLibrary ? Set(PluginCapability.allCases) : manifest.capabilities
+        libraryNames = manifest.libraries
         metrics = manifest.metrics
         hooks = manifest.hooks.subtracting(.scripts)
         packageName = package.name
@@ -54,6 +57,10 @@ struct LuaVocabulary {
         ("key", .string), ("value", .string), ("create_revision", .unknown), ("mod_revision", .unknown),
         ("version", .unknown), ("lease", .unknown),
     ]
+    private static let run: [(name: String, shape: LuaShape)] = [
+        ("time", .unknown), ("step", .unknown), ("cursor", .string), ("version", .string),
+    ]
+
     private static let event: LuaShape = .fields(
         pair + [
             ("type", .choice("event.type", eventTypes)), ("id", .string), ("source", .string), ("revision", .unknown),
@@ -110,7 +117,8 @@ struct LuaVocabulary {
         case .audit: [.object("rec")]
         case .onEvent: [.list(Self.event)]
         case .procedure: [.unknown, .object("id")]
-        case .timer: [.fields([("time", .unknown), ("step", .unknown), ("cursor", .string)])]
+        case .timer: [.fields(Self.run)]
+        case .job: [.fields(Self.run + [("args", .unknown), ("missed", .unknown), ("previous_version", .string)])]
         case .shutdown, .metricsCollect, .health: []
         }
     }
@@ -174,7 +182,7 @@ struct LuaVocabulary {
 
     private static func field(_ name: String, of kind: String) -> LuaShape {
         if kind == "cred" {
-            if name == "kind" { return .choice("cred.kind", ["password", "token"]) }
+            if name == "kind" { return .choice("cred.kind", ["password", "token", "session"]) }
             return name == "user" ? .string : .object("secret")
         }
         if let values = choices[name] { return .choice("\(kind).\(name)", values) }
@@ -311,7 +319,7 @@ struct LuaVocabulary {
     }
 
     func required(_ module: String) -> String? {
-        if modules.contains(module) { return nil }
+        if modules.contains(module) || libraryNames.contains(String(module.prefix { $0 != "." })) { return nil }
         return "the package has no module \"\(module)\"" + suggestion(module, modules) { "\"\($0)\"" }
     }
 }

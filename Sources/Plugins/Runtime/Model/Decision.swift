@@ -28,6 +28,8 @@ package enum Decision: Sendable, Equatable {
         case appliedState
         /// A new evaluation, once no earlier request is going to change what the scripts read or write.
         case turn
+        /// A new evaluation, in which `authz` also sees the keys of the leases that scripts have chosen.
+        case chosenLeases
     }
 
     package static let allow = Decision.allow(warnings: [])

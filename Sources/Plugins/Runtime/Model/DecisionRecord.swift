@@ -29,6 +29,8 @@ package struct DecisionRecord: Sendable {
         /// The plugin's reason, or the failure.
         package let text: String
         package let annotations: [(name: String, value: String)]
+        /// Of a failure: the calls in Lua that have led to it, innermost first.
+        package var traceback: [String] = []
 
     }
 

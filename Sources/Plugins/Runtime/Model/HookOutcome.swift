@@ -3,7 +3,7 @@
 
 import MoonraftRPC
 
-/// The result of one call of a request hook, a procedure or a timer.
+/// The result of one call of a request hook, a procedure, a timer or a job.
 enum HookOutcome: Equatable {
     /// - Parameter addedWrites: how many writes the hook has added.
     case allowed(isChanged: Bool, addedWrites: Int)
@@ -40,7 +40,7 @@ struct Ruling: Equatable {
 
     /// - Parameter plugin: the id of the binding.
     init(_ outcome: HookOutcome, of hook: PluginHook, plugin: String, mode: PluginMode, isDryRun: Bool) {
-        // A procedure or a timer has no result after a rejection, so that binds in every mode but that of a shadow.
+        // A procedure, timer or job has no result after a rejection, so that binds in every mode but that of a shadow.
         let isBinding = mode == .enforce || (HookSet.scripts.contains(hook) && mode != .shadow)
         switch outcome {
         case .allowed(let isChanged, let addedWrites):

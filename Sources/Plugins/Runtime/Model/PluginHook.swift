@@ -12,9 +12,10 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     case onEvent = 8
     case metricsCollect = 9
     case health = 10
-    /// The functions in the entry table's `procedures` and `timers`. The manifest lists them by name.
+    /// The functions in the entry table's `procedures`, `timers` and `jobs`. The manifest lists them by name.
     case procedure = 11
     case timer = 12
+    case job = 13
 
     /// The name of the Lua function, also used in manifests, metrics and audit records.
     package var name: String {
@@ -31,6 +32,7 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
         case .health: "health"
         case .procedure: "procedure"
         case .timer: "timer"
+        case .job: "job"
         }
     }
 
@@ -65,13 +67,14 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     package static let procedure = PluginHook.procedure.set
     package static let timer = PluginHook.timer.set
 
+    package static let job = PluginHook.job.set
     static let load = HookSet(rawValue: 1 << UInt32(MOONRAFT_PHASE_LOAD))
     static let initialize = PluginHook.initialize.set
     static let shutdown = PluginHook.shutdown.set
     static let test = HookSet(rawValue: 1 << UInt32(MOONRAFT_PHASE_TEST))
 
     package static let request: HookSet = [.authn, .authz, .admitMutate, .admitValidate]
-    package static let scripts: HookSet = [.procedure, .timer]
+    package static let scripts: HookSet = [.procedure, .timer, .job]
     /// The hooks that can add writes, and those whose reads can be tracked.
     static let writing: HookSet = [.admitMutate, scripts]
     static let tracking: HookSet = [writing, .admitValidate]

@@ -1,3 +1,5 @@
+import MoonraftStateMachine
+
 /// The caller of a request.
 ///
 /// It is created once for a connection or token and used for all its requests. Hooks compare it by reference, and copy
@@ -9,9 +11,14 @@ package final class PluginIdentity: Sendable {
         case plugin
         /// The users of the cluster (`etcdctl user`).
         case core
-        /// No client: a timer of a plugin.
+        /// No client: a timer or a job of a plugin.
         case timer
+        /// No client: the member deletes keys by itself.
+        case member
     }
+
+    /// The caller when a lease expires or a lock call gives up.
+    package static let member = PluginIdentity(user: "moonraft:member", source: .member)
 
     /// Empty when anonymous.
     package let user: String
@@ -23,10 +30,12 @@ package final class PluginIdentity: Sendable {
     package let source: Source
     /// Seconds since 1970 after which the identity must not be used; nil if it never expires.
     package let expires: Double?
+    /// What all members must know to accept a token for this identity, apart from the token. Set only after a password.
+    package let login: PluginLogin?
 
     package init(
         user: String = "", roles: [String] = [], peer: String = "", certificate: String = "", source: Source = .none,
-        expires: Double? = nil
+        expires: Double? = nil, login: PluginLogin? = nil
     ) {
         self.user = user
         self.roles = roles
@@ -34,6 +43,7 @@ package final class PluginIdentity: Sendable {
         self.certificate = certificate
         self.source = source
         self.expires = expires
+        self.login = login
     }
 }
 
@@ -42,6 +52,8 @@ package struct AuthnRequest: Sendable {
     package enum Credential: Sendable {
         case password(user: String, password: [UInt8])
         case token([UInt8])
+        /// The token of a login, which may have been made under earlier plugins.
+        case login(PluginLogin)
     }
 
     package var credential: Credential

@@ -1,6 +1,8 @@
 // Requests as plugins see them: a flat list of operations with literal bytes. The caller flattens transactions, and
 // puts changed operations back into them.
 
+import MoonraftKVCodec
+
 /// One operation of a request. docs/plugins/reference.md#operations lists the fields of each kind.
 package struct PluginOp: Sendable, Equatable {
     package enum Kind: UInt8, CaseIterable, Sendable {
@@ -81,6 +83,8 @@ package struct PluginOp: Sendable, Equatable {
     /// The plugin that has added this operation; nil for those of the client. Added operations come last. Their `path`
     /// is that of the operation with which they run, or empty.
     package var author: PluginAuthor?
+    /// Whether the value may be derived from a secret one, although the key is not below a secret prefix.
+    package var isSecret = false
 
     package init(kind: Kind, key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8] = []) {
         self.kind = kind
@@ -91,6 +95,11 @@ package struct PluginOp: Sendable, Equatable {
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
     package var hasValue: Bool { kind.hasValue(target) }
+
+    package var interval: KeyInterval { KeyInterval(key, rangeEnd) }
+
+    /// Whether it has a key in the interval. For a single key, this allocates nothing.
+    func touches(_ other: KeyInterval) -> Bool { rangeEnd.isEmpty ? other.contains(key) : other.overlaps(interval) }
 }
 
 /// A plugin that adds operations to requests.
@@ -121,16 +130,21 @@ package struct PluginRequest: Sendable, Equatable {
     /// Lease calls: the lease.
     package var lease: Int64 = 0
     /// How many keys are on the leases that the request uses. Nil if it uses none, or one that does not exist.
-    package private(set) var leaseKeys: Int?
+    package var leaseKeys: Int?
     /// dry_run: the ``kinds`` of the write that it tries.
     private(set) var triedKinds: RPCSet = []
     /// More keys are shown as one range.
     package static let maxLeaseKeys = 1_000
+    /// The same for a lease that ends. No script can add writes for such a range.
+    package static let maxEndingKeys = 100_000
+    static let tooManyEndingKeys = "the lease has more than \(maxEndingKeys) keys; delete some of them first"
+    /// Whether the member deletes keys by itself: a lease has expired, or a lock call has given up. No plugin can forbid that.
+    package var isForced = false
     /// Compact: the revision.
     package var revision: Int64 = 0
     /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote, move_leader:
     /// the member's id in hexadecimal; user and role calls: the user or role, and what it is granted or loses; call,
-    /// timer: `BINDING/NAME`.
+    /// timer, job: `BINDING/NAME`.
     package var name = ""
 
     package init(rpc: RPCKind, ops: [PluginOp] = []) {
@@ -142,24 +156,39 @@ package struct PluginRequest: Sendable, Equatable {
     package var usesLeases: Bool {
         switch rpc {
         case .put, .txn: ops.contains { $0.kind == .put && $0.lease != 0 }
-        case .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive: true
+        case .leaseRevoke, .leaseExpire, .leaseKeepAlive, .leaseTimeToLive: true
         default: false
         }
     }
 
-    /// Adds the keys on the leases that the request uses: as deletes to a revocation, as lease keys to all other
-    /// requests.
+    package var endsLease: Bool { rpc == .leaseRevoke || rpc == .leaseExpire }
+
+    /// How many keys of its leases are shown one by one.
+    package var maxShownLeaseKeys: Int { endsLease ? Self.maxEndingKeys : Self.maxLeaseKeys }
+
+    /// Whether it shows a range in place of the keys that it deletes.
+    var hidesEndingKeys: Bool { endsLease && leaseKeys ?? 0 > Self.maxEndingKeys }
+
+    /// The expiry of a lease, before its keys are attached.
+    package static func expiry(of lease: Int64) -> PluginRequest {
+        var request = PluginRequest(rpc: .leaseExpire)
+        request.lease = lease
+        request.isForced = true
+        return request
+    }
+
+    /// Adds the keys on the leases that the request uses: as deletes if it ends the lease, otherwise as lease keys.
     ///
-    /// More than ``maxLeaseKeys`` keys are added as the range from the first to the last. The range is below a
+    /// More than ``maxShownLeaseKeys`` keys are added as the range from the first to the last. The range is below a
     /// prefix exactly when all keys are.
     ///
     /// - Parameters:
     ///   - keys: must include the first and the last key.
     ///   - count: the number of keys, if `keys` does not have all of them.
     package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil) {
-        let kind = rpc == .leaseRevoke ? PluginOp.Kind.deleteRange : .leaseKey
+        let kind = endsLease ? PluginOp.Kind.deleteRange : .leaseKey
         leaseKeys = count ?? keys.count
-        if keys.count == leaseKeys && keys.count <= Self.maxLeaseKeys {
+        if keys.count == leaseKeys && keys.count <= maxShownLeaseKeys {
             ops += keys.map { PluginOp(kind: kind, key: $0) }
         } else if let first = keys.min(by: { $0.lexicographicallyPrecedes($1) }),
             let last = keys.max(by: { $0.lexicographicallyPrecedes($1) })
@@ -169,7 +198,7 @@ package struct PluginRequest: Sendable, Equatable {
     }
 
     /// Whether it deletes unknown keys: a revocation of a lease whose keys were not found.
-    package var touchesUnknownKeys: Bool { rpc == .leaseRevoke && leaseKeys == nil }
+    package var touchesUnknownKeys: Bool { endsLease && leaseKeys == nil }
 
     /// Removes the lease keys, but not the deletes of a revocation.
     package mutating func dropLeaseKeys() {
@@ -180,7 +209,7 @@ package struct PluginRequest: Sendable, Equatable {
     package mutating func detachLeaseKeys() {
         guard leaseKeys != nil else { return }
         leaseKeys = nil
-        if rpc == .leaseRevoke { ops.removeAll { $0.author == nil } } else { dropLeaseKeys() }
+        if endsLease { ops.removeAll { $0.author == nil } } else { dropLeaseKeys() }
     }
 
     package var isWrite: Bool { rpc.changesState || (rpc == .txn && ops.contains { $0.isWrite }) }
@@ -197,7 +226,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// Whether its command writes keys, so plugins can add writes to it and have their reads checked.
     var writesKeys: Bool {
         switch rpc {
-        case .put, .deleteRange, .leaseRevoke, .call, .timer: true
+        case .put, .deleteRange, .leaseRevoke, .leaseExpire, .call, .timer, .job: true
         default: rpc == .txn && isWrite
         }
     }

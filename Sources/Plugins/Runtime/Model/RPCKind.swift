@@ -10,14 +10,19 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     case roleAdd, roleGet, roleList, roleDelete, roleGrantPermission, roleRevokePermission
     /// A call of a procedure. Admission hooks see its writes as a transaction.
     case call
-    // Only `audit` sees the others.
+    // No client makes the next three, and only `audit` sees the others.
     /// One step of a timer. Admission hooks see its writes as a transaction.
     case timer
+    /// The same for a job.
+    case job
+    /// A lease has expired. Only plugins that write see its keys, in `admit_mutate`.
+    case leaseExpire
     case importData
     /// A write that was only evaluated. The request hooks see it as that write.
     case dryRun
     case auditSearch
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
+    case pluginRun, pluginScan
     /// Not calls: the node creates these records itself.
     case pluginReload, pluginSwitch, summary
 
@@ -66,6 +71,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .roleRevokePermission: "role_revoke_permission"
         case .call: "call"
         case .timer: "timer"
+        case .job: "job"
+        case .leaseExpire: "lease_expire"
         case .importData: "import"
         case .dryRun: "dry_run"
         case .auditSearch: "audit_search"
@@ -76,6 +83,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .pluginDeactivate: "plugin_deactivate"
         case .pluginList: "plugin_list"
         case .pluginDownload: "plugin_download"
+        case .pluginRun: "plugin_run"
+        case .pluginScan: "plugin_scan"
         case .pluginReload: "plugin_reload"
         case .pluginSwitch: "plugin_switch"
         case .summary: "summary"
@@ -87,13 +96,16 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         self = kind
     }
 
+    /// Whether it runs a procedure, a timer or a job.
+    package var runsScript: Bool { self == .call || self == .timer || self == .job }
+
     /// Whether the call always changes state. A transaction does if one of its operations does.
     package var changesState: Bool {
         switch self {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
             .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
             .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission, .importData, .call, .timer:
+            .roleRevokePermission, .importData, .call, .timer, .job, .leaseExpire:
             true
         default: RPCSet.policyChanges.contains(self)
         }
@@ -112,21 +124,28 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     /// The calls that change plugins.
     static let policyChanges = RPCSet([
         .pluginUpload, .pluginPush, .pluginActivate, .pluginRollback, .pluginDeactivate, .pluginReload, .pluginSwitch,
+        .pluginRun,
     ])
     /// The calls that `authz` can be bound to.
     package static let authorizable = all.subtracting(policyChanges).subtracting(
-        RPCSet([.authenticate, .timer, .importData, .dryRun, .auditSearch, .pluginList, .pluginDownload, .summary]))
+        RPCSet([
+            .authenticate, .timer, .job, .leaseExpire, .pluginScan, .importData, .dryRun, .auditSearch, .pluginList,
+            .pluginDownload, .summary,
+        ]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([
-        .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,
+        .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseExpire, .memberAdd, .memberRemove,
+        .memberUpdate,
         .memberPromote, .range,
     ])
 
-    /// Adds revocations of leases if the set has deletes, because they delete keys.
-    var withRevocations: RPCSet { contains(.deleteRange) ? union(RPCSet(.leaseRevoke)) : self }
+    /// Adds both ends of a lease if the set has deletes or revocations, because they delete keys.
+    var withRevocations: RPCSet {
+        isDisjoint(with: RPCSet([.deleteRange, .leaseRevoke])) ? self : union(RPCSet([.leaseRevoke, .leaseExpire]))
+    }
 
-    /// Adds calls of procedures and steps of timers if the set has writes, because these write keys too.
-    var withScripts: RPCSet { isDisjoint(with: .writes) ? self : union(RPCSet([.call, .timer])) }
+    /// Adds the requests in which scripts write by themselves, if the set has writes.
+    var withScripts: RPCSet { isDisjoint(with: .writes) ? self : union(RPCSet([.call, .timer, .job, .leaseExpire])) }
 
     package func contains(_ kind: RPCKind) -> Bool { rawValue & (1 << UInt64(kind.rawValue)) != 0 }
 }

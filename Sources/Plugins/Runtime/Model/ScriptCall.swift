@@ -1,16 +1,20 @@
-/// A call of a procedure, or one step of a timer.
+import MoonraftStateMachine
+
+/// A call of a procedure, or one step of a timer or a job.
 package struct ScriptCall: Sendable {
     /// A put below this prefix calls a procedure, and permissions on such keys say who may call.
     package static let keyPrefix = Array("moonraft:call/".utf8)
 
     /// A timer whose run has this many steps waits for its next time, so a script cannot keep the log busy for ever.
     package static let maxSteps: UInt64 = 10_000
+    /// A job whose run has this many steps is cancelled.
+    package static let maxJobSteps: UInt64 = 1_000_000
 
     package let hook: PluginHook
     /// The id of the binding.
     package let plugin: String
     package let function: String
-    /// Of a procedure: JSON text, or an empty string. Of a timer: a table.
+    /// Of a procedure: JSON text, or an empty string. Otherwise a table.
     let argument: LuaValue
 
     /// - Parameter name: `BINDING/FUNCTION`.
@@ -22,23 +26,50 @@ package struct ScriptCall: Sendable {
         argument = .string(arguments)
     }
 
+    /// A step of a timer, or of a job if the state has one.
+    ///
     /// - Parameters:
-    ///   - startedAt: when the run began, in seconds since 1970.
-    ///   - step: from 1.
-    ///   - cursor: what the previous step of the run has returned.
-    package init(timer function: String, of plugin: String, startedAt: Double, step: Int64, cursor: [UInt8]?) {
-        let run: [(String, LuaValue)] = [("time", .number(startedAt)), ("step", .integer(step))]
-        argument = .table(run + (cursor.map { [("cursor", .string($0))] } ?? []))
-        hook = .timer
+    ///   - state: after the step, but with the cursor that the previous step has returned.
+    ///   - missed: what the plugin has missed.
+    package init(step function: String, of plugin: String, _ state: TimerState, missed: MissedEnds? = nil) {
+        var run: [(String, LuaValue)] = [
+            ("time", .number(Double(state.startedAt) / 1000)), ("step", .integer(Int64(clamping: state.steps))),
+        ]
+        if let cursor = state.cursor, state.steps > 1 { run.append(("cursor", .string(cursor))) }
+        if !state.version.isEmpty { run.append(("version", .text(state.version))) }
+        if let job = state.job {
+            let ends = (missed?.recent ?? []).filter { $0.revision <= job.revision }
+            run.append(("args", .string(job.arguments)))
+            run.append(
+                (
+                    "missed",
+                    .array(ends.map { .table([("revision", .integer($0.revision)), ("lease", .integer($0.lease))]) })
+                ))
+            if !job.completedVersion.isEmpty { run.append(("previous_version", .text(job.completedVersion))) }
+        }
+        argument = .table(run)
+        hook = state.job == nil ? .timer : .job
         self.plugin = plugin
         self.function = function
+    }
+
+    /// The first step of a timer or a job, for tests and trials.
+    ///
+    /// - Parameter now: seconds since 1970.
+    package static func firstState(of hook: PluginHook, version: String, now: Double) -> TimerState {
+        var state = TimerState()
+        state.startedAt = Int64(exactly: (now * 1000).rounded()) ?? 0
+        state.steps = 1
+        state.version = version
+        if hook == .job { state.job = JobState() }
+        return state
     }
 
     package var name: String { function.isEmpty ? plugin : "\(plugin)/\(function)" }
 
     /// The request that `authz` and `audit` see. A call has one operation: the put by which an etcd client makes it.
     package var request: PluginRequest {
-        var request = PluginRequest(rpc: hook == .timer ? .timer : .call)
+        var request = PluginRequest(rpc: hook == .timer ? .timer : hook == .job ? .job : .call)
         request.name = name
         if hook == .procedure {
             request.ops = [PluginOp(kind: .put, key: Self.keyPrefix + name.utf8, value: argument.bytes ?? [])]
@@ -47,6 +78,6 @@ package struct ScriptCall: Sendable {
         return request
     }
 
-    /// The caller of a timer.
+    /// The caller of a timer or a job.
     package var timerIdentity: PluginIdentity { PluginIdentity(user: "plugin:\(plugin)", source: .timer) }
 }

@@ -13,4 +13,7 @@ package struct SecretPrefixes: Sendable, Equatable {
     package func cover(_ key: [UInt8], _ rangeEnd: [UInt8] = []) -> Bool {
         prefixes.contains { KeyMatch.touches(key, rangeEnd, $0) }
     }
+
+    /// Whether the value of an operation is secret.
+    package func cover(_ op: PluginOp) -> Bool { op.isSecret || cover(op.key, op.rangeEnd) }
 }

@@ -45,17 +45,23 @@ package struct PluginManifest: Sendable {
     package let metrics: [MetricDeclaration]
     /// The prefixes below which the plugin may add writes.
     package let writes: [[UInt8]]
-    /// Whether the reads of its admission hooks must still hold at apply. Those of procedures and timers always must.
+    /// Whether the reads of its admission hooks must still hold at apply. Those of procedures, timers and jobs always must.
     package let tracksReads: Bool
     package let procedures: [String]
-    /// What the procedures and timers do, for people. By `procedures.NAME` or `timers.NAME`.
+    /// What the procedures, timers and jobs do, for people. By `procedures.NAME`, `timers.NAME` or `jobs.NAME`.
     package let help: [String: String]
     package let timers: [String: TimerSchedule]
-    /// One line for each procedure and timer, with its `help`.
+    package let jobs: [String: JobSchedule]
+    /// Whether the package only has code for other plugins.
+    package let isLibrary: Bool
+    /// The names of the libraries whose modules it may require.
+    package let libraries: [String]
+    /// One line for each procedure, timer and job, with its `help`.
     package let scriptDescriptions: [(kind: String, text: String)]
 
-    /// The maximum number of procedures, and of timers.
+    /// The maximum number of procedures, of timers and of jobs.
     static let maxScripts = 64
+    static let maxLibraries = 16
     package static let fileName = "plugin.toml"
     static let defaultPriority = 1000
 
@@ -79,7 +85,8 @@ package struct PluginManifest: Sendable {
         let reader = TOMLReader(table, path: "")
         try reader.allow([
             "name", "version", "api", "summary", "entry", "hooks", "capabilities", "priority", "critical", "match",
-            "budget", "failure", "config", "metrics", "writes", "reads", "procedures", "timers",
+            "budget", "failure", "config", "metrics", "writes", "reads", "procedures", "timers", "jobs", "library",
+            "requires",
         ])
         name = try reader.requiredString("name")
         guard name == package.name else {
@@ -97,15 +104,23 @@ package struct PluginManifest: Sendable {
         procedures = try Self.scriptNames(reader, "procedures")
         for name in procedures { try reader.table("procedures")?.table(name)?.allow(["help"]) }
         var help: [String: String] = [:]
-        for kind in ["procedures", "timers"] {
+        for kind in ["procedures", "timers", "jobs"] {
             for name in try Self.scriptNames(reader, kind) {
                 help["\(kind).\(name)"] = try reader.table(kind)?.table(name)?.string("help")
             }
         }
         self.help = help
         timers = try TimerSchedule.all(in: try reader.table("timers"))
-        scriptDescriptions = try Self.descriptions(reader, "procedure") + Self.descriptions(reader, "timer")
-        hooks = try Self.hooks(reader, besides: [procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer])
+        jobs = try Self.jobs(reader, beside: timers)
+        scriptDescriptions =
+            try Self.descriptions(reader, "procedure") + Self.descriptions(reader, "timer")
+            + Self.descriptions(reader, "job")
+        isLibrary = try reader.boolean("library") ?? false
+        libraries = try Self.libraries(reader, isLibrary: isLibrary)
+        let scripts: HookSet = [
+            procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer, jobs.isEmpty ? [] : .job,
+        ]
+        hooks = isLibrary ? [] : try Self.hooks(reader, besides: scripts)
         writes = try reader.strings("writes")?.map { Array($0.text.utf8) } ?? []
         let listed = try Self.capabilities(reader)
         if writes.isEmpty && listed.contains(.kvWrite) {
@@ -123,26 +138,54 @@ package struct PluginManifest: Sendable {
         match = try PluginMatch.parse(try reader.table("match"))
         budget = try PluginBudget.parse(try reader.table("budget"))
         failure = try Self.failure(try reader.table("failure"))
-        var config: [(name: String, schema: ConfigSchema)] = []
-        if let table = try reader.table("config") {
-            for key in table.table.keys {
-                guard let inner = try table.table(key) else { continue }
-                config.append((key, try ConfigSchema.parse(inner)))
-            }
+        config = try Self.entries(reader, "config") { name, table throws(ConfigurationError) in
+            (name, try ConfigSchema.parse(table))
         }
-        self.config = config
-        var metrics: [MetricDeclaration] = []
-        if let table = try reader.table("metrics") {
-            for key in table.table.keys {
-                guard let inner = try table.table(key) else { continue }
-                metrics.append(try Self.metric(key, inner))
-            }
-            guard metrics.count <= 64 else { throw reader.error("metrics", "more than 64 metrics") }
-        }
-        self.metrics = metrics
+        metrics = try Self.entries(reader, "metrics", Self.metric)
+        guard metrics.count <= 64 else { throw reader.error("metrics", "more than 64 metrics") }
     }
 
-    /// The names of the tables `[procedures.NAME]` or `[timers.NAME]`.
+    /// Reads the tables `[KEY.NAME]`.
+    private static func entries<Entry>(
+        _ reader: TOMLReader, _ key: String, _ read: (String, TOMLReader) throws(ConfigurationError) -> Entry
+    ) throws(ConfigurationError) -> [Entry] {
+        guard let tables = try reader.table(key) else { return [] }
+        var entries: [Entry] = []
+        for name in tables.table.keys {
+            if let table = try tables.table(name) { entries.append(try read(name, table)) }
+        }
+        return entries
+    }
+
+    private static func jobs(_ reader: TOMLReader, beside timers: [String: TimerSchedule]) throws(ConfigurationError)
+        -> [String: JobSchedule]
+    {
+        guard let tables = try reader.table("jobs") else { return [:] }
+        var jobs: [String: JobSchedule] = [:]
+        for name in tables.table.keys {
+            // Both keep their state under this name.
+            guard timers[name] == nil else { throw tables.error(name, "a timer has this name too") }
+            if let table = try tables.table(name) { jobs[name] = try JobSchedule(table) }
+        }
+        return jobs
+    }
+
+    private static func libraries(_ reader: TOMLReader, isLibrary: Bool) throws(ConfigurationError) -> [String] {
+        if isLibrary,
+            let key = ["hooks", "procedures", "timers", "jobs", "requires", "capabilities", "writes"].first(where: {
+                reader.table[$0] != nil
+            })
+        {
+            throw reader.error(
+                key, "a library has only code, which runs with the rights of the plugin that requires it")
+        }
+        let names = try reader.strings("requires")?.map(\.text) ?? []
+        guard names.allSatisfy(PluginName.isValid) else { throw reader.error("requires", PluginName.rule) }
+        guard names.count <= maxLibraries else { throw reader.error("requires", "more than \(maxLibraries)") }
+        return Set(names).sorted()
+    }
+
+    /// The names of the tables `[procedures.NAME]`, `[timers.NAME]` or `[jobs.NAME]`.
     private static func scriptNames(_ reader: TOMLReader, _ key: String) throws(ConfigurationError) -> [String] {
         guard let table = try reader.table(key) else { return [] }
         for name in table.table.keys where !PluginName.isValid(name) { throw table.error(name, PluginName.rule) }
@@ -159,9 +202,18 @@ package struct PluginManifest: Sendable {
         }
     }
 
-    /// Whether it has the procedure or timer.
+    /// The names of its procedures, timers or jobs.
+    package func scripts(_ hook: PluginHook) -> [String] {
+        hook == .timer ? timers.keys.sorted() : hook == .job ? jobs.keys.sorted() : procedures
+    }
+
+    /// Whether it has the procedure, timer or job.
     func declares(_ script: ScriptCall) -> Bool {
-        script.hook == .timer ? timers[script.function] != nil : procedures.contains(script.function)
+        switch script.hook {
+        case .timer: timers[script.function] != nil
+        case .job: jobs[script.function] != nil
+        default: procedures.contains(script.function)
+        }
     }
 
     private static func hooks(_ reader: TOMLReader, besides scripts: HookSet) throws(ConfigurationError) -> HookSet {

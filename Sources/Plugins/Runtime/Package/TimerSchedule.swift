@@ -67,14 +67,21 @@ package enum TimerSchedule: Sendable, Equatable {
     ///
     /// - Parameters:
     ///   - last: nil for a new timer.
+    ///   - version: of the plugin.
     ///   - now: milliseconds since 1970.
-    package func action(after last: TimerState?, now: Int64) -> Action {
+    package func action(after last: TimerState?, version: String = "", now: Int64) -> Action {
         var state = TimerState()
         state.sequence = (last?.sequence ?? 0) &+ 1
         state.startedAt = now
-        guard let last, (0...now + Self.maxSkewMilliseconds).contains(last.startedAt) else { return .begin(state) }
+        state.version = version
+        state.completedAt = last?.completedAt ?? 0
+        guard let last, last.job == nil, (0...now + Self.maxSkewMilliseconds).contains(last.startedAt) else {
+            return .begin(state)
+        }
         if let cursor = last.cursor {
             state.startedAt = last.startedAt
+            // A run that began below level 0.6 has no version.
+            if !last.version.isEmpty { state.version = last.version }
             state.steps = last.steps &+ 1
             return .run(state, cursor: cursor)
         }

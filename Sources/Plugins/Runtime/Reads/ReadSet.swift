@@ -11,15 +11,38 @@ package final class ReadSet {
     /// The tickets of the pending writes that scripts have seen.
     var dependencies: Set<UInt64> = []
 
+    /// The keys of the lease that the request ends, in order. The read of the lease covers them.
+    private(set) var endingKeys: [[UInt8]] = []
+
     init(revision: Int64) { self.revision = revision }
+
+    /// What the keys of an ending lease add to the limits on reads and writes.
+    var extraLimit: Int { endingKeys.count * Additions.maxMoreForEachLeaseKey }
+
+    /// Adds that a lease has exactly these keys.
+    func add(lease: Int64, _ keys: LeaseKeys, by plugin: String) {
+        _ = add(TrackedRead([0], [0], .leased(lease, keys: keys.attached.count, since: keys.revision)), by: plugin)
+        if keys.attached.isComplete { endingKeys = keys.attached.keys }
+    }
+
+    private func isEnding(_ key: [UInt8]) -> Bool {
+        var rest = endingKeys[...]
+        while !rest.isEmpty {
+            let middle = rest.startIndex + rest.count / 2
+            if rest[middle] == key { return true }
+            rest = key.lexicographicallyPrecedes(rest[middle]) ? rest[..<middle] : rest[(middle + 1)...]
+        }
+        return false
+    }
 
     /// Whether a script has seen a write that may still fail.
     package var dependsOnPendingWrites: Bool { !dependencies.isEmpty }
 
     /// - Returns: false if there are too many reads.
     func add(_ read: TrackedRead, by plugin: String) -> Bool {
+        if case .unchanged(keys: 1, _) = read.expectation, read.rangeEnd.isEmpty, isEnding(read.key) { return true }
         guard known.insert(read).inserted else { return true }
-        guard reads.count < Additions.maxReads else {
+        guard reads.count < Additions.maxReads + extraLimit else {
             known.remove(read)
             return false
         }

@@ -11,6 +11,8 @@ struct TrackedStore {
         case tooManyReads
         case rangeTooWide
         case compareTooWide
+        /// The script has asked for a revision that the store does not have.
+        case noSuchRevision
     }
 
     static let maxRangeKeys = 100
@@ -19,19 +21,47 @@ struct TrackedStore {
     let store: any PluginStoreView
     /// Nil if the script reads the newest revision, and nothing is recorded.
     let reads: ReadSet?
+    /// An earlier revision that the script has asked for.
+    var pastRevision: Int64?
     /// The id of the plugin; nil if its decisions have no effect, so its reads must not cause conflicts.
-    let reader: String?
-    let pending: PendingWrites?
-    /// The operations of the request, and those that the running script has added.
+    var reader: String?
+    var pending: PendingWrites?
+    /// The operations of the request.
     let ops: [PluginOp]
-    let ownWrites: [PluginOp]
+    /// The writes of this request that the script sees, in their order.
+    var ownWrites: [PluginOp]
 
     var revision: Int64 { reads?.revision ?? store.revision }
+
+    /// The same store for a read that may be outdated at apply. It sees only applied writes.
+    var untracked: TrackedStore {
+        var store = self
+        store.reader = nil
+        store.pending = nil
+        return store
+    }
+
+    /// The store as it was at a revision. The past cannot change, so nothing is tracked.
+    func at(_ revision: Int64) -> TrackedStore {
+        var store = untracked
+        store.pastRevision = revision
+        store.ownWrites = []
+        return store
+    }
+
+    /// The store as the operation at this position finds it, in the keys of an interval.
+    func before(operation position: Int, in interval: KeyInterval, endsLease: Bool) -> TrackedStore {
+        var store = self
+        // The keys of a lease differ from each other.
+        let earlier = endsLease && ops[position].author == nil ? [] : ops[..<position]
+        store.ownWrites = earlier.filter { ($0.kind == .put || $0.kind == .deleteRange) && $0.touches(interval) }
+        return store
+    }
 
     // MARK: Pairs
 
     func get(_ key: [UInt8]) throws(Failure) -> PluginKeyValue? {
-        if reads == nil && ownWrites.isEmpty { return store.get(key) }
+        if reads == nil && ownWrites.isEmpty && pastRevision == nil { return store.get(key) }
         return try range(key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
     }
 
@@ -40,12 +70,10 @@ struct TrackedStore {
     {
         let interval = KeyInterval(key, end)
         var own = Overlay()
-        for op in ownWrites where interval.overlaps(KeyInterval(op.key, op.rangeEnd)) {
+        for op in ownWrites where op.touches(interval) {
             guard try runs(op.path) else { continue }
             if op.kind == .put {
-                own.put(
-                    PluginKeyValue(
-                        key: op.key, value: op.value, createRevision: 0, modRevision: 0, version: 0, lease: op.lease))
+                own.put(try pair(after: op))
             } else {
                 own.delete(op.key, op.rangeEnd)
             }
@@ -54,6 +82,18 @@ struct TrackedStore {
             guard interval.contains(from) else { return ([], false) }
             return try before(from, end, limit: limit, keysOnly: keysOnly, maxBytes: maxBytes)
         }
+    }
+
+    private func pair(after put: PluginOp) throws(Failure) -> PluginKeyValue {
+        var pair = PluginKeyValue(
+            key: put.key, value: put.value, createRevision: 0, modRevision: 0, version: 0, lease: put.lease)
+        guard put.ignoreValue || put.ignoreLease,
+            let old = try before(put.key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
+        else { return pair }
+        if put.ignoreLease && old.isPending { throw .needsAppliedState }
+        if put.ignoreValue { pair.value = old.value }
+        if put.ignoreLease { pair.lease = old.lease }
+        return pair
     }
 
     /// A range as it is before the request.
@@ -162,11 +202,12 @@ struct TrackedStore {
     }
 
     private func pinned<Result>(_ read: () -> Result) throws(Failure) -> Result {
-        guard let reads else { return read() }
-        store.pinnedRevision = reads.revision
+        guard let revision = pastRevision ?? reads?.revision else { return read() }
+        if revision > self.revision { throw .noSuchRevision }
+        store.pinnedRevision = revision
         defer { store.pinnedRevision = 0 }
         let result = read()
-        if store.compactRevision > reads.revision { throw .needsAppliedState }
+        if store.compactRevision > revision { throw pastRevision == nil ? .needsAppliedState : .noSuchRevision }
         return result
     }
 

@@ -16,6 +16,28 @@ package class EvaluatingStore: PolicyStoreView {
         super.init(store: store, reader: reader, written: written)
     }
 
+    /// Further writes are not assumed.
+    private static let maxAssumedKeys = 1_000_000
+    /// Nil for a deleted key.
+    private var assumed: [[UInt8]: PluginKeyValue?] = [:]
+
+    /// Lets reads of single keys see these writes, which are not made. So a scan notices that two stored values claim the
+    /// same index entry.
+    package func assume(_ writes: some Sequence<PluginOp>) {
+        for write in writes where write.rangeEnd.isEmpty && assumed.count < Self.maxAssumedKeys {
+            let pair = PluginKeyValue(
+                key: write.key, value: write.value, createRevision: 0, modRevision: 0, version: 0, lease: write.lease)
+            assumed[write.key] = .some(write.kind == .put ? pair : nil)
+        }
+    }
+
+    package override func range(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maxBytes: Int, keysOnly: Bool)
+        -> (keys: [PluginKeyValue], more: Bool)
+    {
+        if rangeEnd.isEmpty, let pair = assumed[key] { return (pair.map { [$0] } ?? [], false) }
+        return super.range(key, rangeEnd, limit: limit, maxBytes: maxBytes, keysOnly: keysOnly)
+    }
+
     /// A store without keys.
     package static func empty() -> EvaluatingStore {
         EvaluatingStore(store: MVCCStore(), reader: NoRecords(), written: { _ in (nil, PluginClock.system.now()) })

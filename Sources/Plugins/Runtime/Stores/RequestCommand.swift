@@ -2,21 +2,26 @@ import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftWire
 
-/// The command that a member would propose for a request, rebuilt from its operations. Tests and trials have no message.
-struct RequestCommand {
+/// The command that a member would propose for a request, rebuilt from its operations. Tests, trials and scans have no message.
+package struct RequestCommand {
     let kind: Command.Kind
     let body: [UInt8]
     let additions: Additions?
+    private let isForced: Bool
 
     /// A test can name any position in a branch. The positions before it are filled.
     private static let lastPosition = 1024
 
     /// - Parameter lease: chooses the lease for a lifetime in seconds.
-    init(_ original: PluginRequest, _ requirements: RequestRequirements?, lease: (Int64) -> SharedLease) {
+    package init(_ original: PluginRequest, _ requirements: RequestRequirements?, lease: (Int64) -> SharedLease) {
         var request = original
         additions = request.additions(reads: nil, requirements: requirements) { seconds, _ in lease(seconds) }
         let own = request.ops.filter { $0.author == nil && $0.kind != .leaseKey && $0.kind != .watch }
-        if request.rpc != .txn, own.count == 1, own[0].isWrite {
+        isForced = request.isForced
+        if request.endsLease {
+            kind = .leaseRevoke
+            body = Command.body(of: Command.leaseRevoke(id: request.lease))
+        } else if request.rpc != .txn, own.count == 1, own[0].isWrite {
             kind = own[0].kind == .put ? .put : .deleteRange
             let operation = Self.operation(own[0])
             body = kind == .put ? operation.requestPut.encoded : operation.requestDeleteRange.encoded
@@ -27,8 +32,8 @@ struct RequestCommand {
     }
 
     /// The entry, with encoded requirements if there are any.
-    func entry(requiring requirements: [UInt8]?) -> [UInt8] {
-        let command = Command.encode(kind: kind, body: body)
+    package func entry(requiring requirements: [UInt8]?, origin: Command.Origin = .client) -> [UInt8] {
+        let command = Command.encode(kind: kind, origin: isForced ? .core : origin, body: body)
         let entry = requirements.map { Command.requiring($0, for: command) } ?? command
         return additions.map { Command.adding($0.encoded, to: entry) } ?? entry
     }

@@ -7,6 +7,8 @@ package struct PluginTestReport: Sendable {
         package let name: String
         /// The message, which starts with file and line. Nil if the test passed.
         package let failure: String?
+        /// What the test and its plugins have printed or logged. Warnings and errors are left out if it has passed.
+        package var output: [String] = []
     }
 
     package struct Maximum: Sendable {
@@ -31,6 +33,7 @@ package struct PluginTestReport: Sendable {
         for test in cases {
             lines.append("\(test.failure == nil ? "ok   " : "FAIL ") \(test.file): \(test.name)")
             if let failure = test.failure { lines.append("      \(failure)") }
+            lines += test.output.map { "      | \($0)" }
         }
         if !maxima.isEmpty {
             lines.append("")

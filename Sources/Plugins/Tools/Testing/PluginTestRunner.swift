@@ -19,14 +19,17 @@ package enum PluginTestRunner {
     /// temporary directory.
     ///
     /// - Parameter directory: is created and removed afterwards.
-    package static func run(_ package: PluginPackage, in directory: String) throws(PluginError) -> PluginTestReport {
+    package static func run(_ package: PluginPackage, libraries: [PluginPackage] = [], in directory: String)
+        throws(PluginError) -> PluginTestReport
+    {
         let files = FileManager.default
         try? files.removeItem(atPath: directory)
         defer { try? files.removeItem(atPath: directory) }
         let path = "\(directory)/\(package.name)"
         do {
-            for file in package.files {
-                let target = "\(path)/\(file.path)"
+            for (name, file) in (libraries + [package]).flatMap({ package in package.files.map { (package.name, $0) } })
+            {
+                let target = "\(directory)/\(name)/\(file.path)"
                 let parent = String(target[..<(target.lastIndex(of: "/") ?? target.endIndex)])
                 try files.createDirectory(
                     atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
@@ -41,11 +44,12 @@ package enum PluginTestRunner {
     private static func run(
         _ package: PluginPackage, updatesGolden: Bool, seed: UInt64
     ) throws(PluginError) -> PluginTestReport {
-        _ = try PluginManifest(package)
+        let manifest = try PluginManifest(package)
+        let libraries = manifest.isLibrary ? [try PluginLibrary(package)] : try PluginLibrary.beside(package, manifest)
         var report = PluginTestReport(plugin: package.name, seed: seed)
         var maxima: [PluginHook: PluginUnderTest.Maximum] = [:]
         for file in package.files where file.path.hasPrefix("tests/") && file.path.hasSuffix("_test.lua") {
-            let driver = TestDriver(package, updatesGolden: updatesGolden, seed: seed)
+            let driver = TestDriver(package, LuaSources(package, libraries), updatesGolden: updatesGolden, seed: seed)
             report.cases.append(contentsOf: driver.run(file))
             for (hook, other) in driver.maxima {
                 var maximum = maxima[hook] ?? PluginUnderTest.Maximum()

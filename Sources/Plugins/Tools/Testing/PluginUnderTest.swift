@@ -14,8 +14,8 @@ final class PluginUnderTest {
         var nanoseconds: UInt64 = 0
     }
 
-    private let set: PluginSet
-    private let loop: HookChain
+    let set: PluginSet
+    let loop: HookChain
     private let worker: HookChain
     private let events: EventHooks
     let store: FakeStore
@@ -56,7 +56,9 @@ final class PluginUnderTest {
     }
 
     /// Loads the package with the binding that `options` describe.
-    init(_ package: PluginPackage, options: LuaValue, seed: UInt64) throws(PluginError) {
+    ///
+    /// - Parameter output: gets its log lines too.
+    init(_ package: PluginPackage, options: LuaValue, seed: UInt64, output: Log = Log()) throws(PluginError) {
         let manifest = try PluginManifest(package)
         let toml = try Self.binding(manifest, package, options)
         let clock = TestClock(options["now"]?.number ?? 1_700_000_000)
@@ -67,7 +69,10 @@ final class PluginUnderTest {
         self.log = log
         var environment = PluginEnvironment(configurationDirectory: package.directory, sinkDirectory: "")
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.monotonic })
-        environment.log = { log.add($0) }
+        environment.log = {
+            log.add($0)
+            output.add($0)
+        }
         environment.openSink = { options throws(SinkError) in
             try MemorySink(options: options, target: sinks.at(options.path))
         }
@@ -95,15 +100,20 @@ final class PluginUnderTest {
                 store.put(key, value)
             }
         }
-        for pair in options["leases"]?.pairs ?? [] {
-            guard let id = pair.key.integer, let lease = TestValues.lease(pair.value) else {
+        for (id, value) in Self.numbered(options["leases"] ?? .null) {
+            guard let id, id != 0, let lease = TestValues.lease(value) else {
                 throw PluginError(message: "t.plugin: leases maps ids to { ttl =, remaining =, keys = }")
             }
-            store.leases[id] = lease
+            store.grant(id, lease)
         }
         loop = HookChain(set, storeView: store)
         worker = HookChain(set, role: .worker, storeView: store)
         events = try EventHooks(set, storeView: store)
+    }
+
+    /// The entries of a table with integer keys. Lua passes one with the keys 1, 2 and so on as an array.
+    private static func numbered(_ table: LuaValue) -> [(Int64?, LuaValue)] {
+        table.items?.enumerated().map { (Int64($0 + 1), $1) } ?? (table.pairs ?? []).map { ($0.key.integer, $0.value) }
     }
 
     private static func binding(
@@ -121,7 +131,9 @@ final class PluginUnderTest {
             case "now" where pair.value.number?.isFinite != true:
                 throw PluginError(message: "t.plugin: now must be seconds since 1970; time.parse converts a string")
             case "kv", "leases":
-                guard pair.value.pairs != nil else { throw PluginError(message: "t.plugin: \(key) must be a table") }
+                guard pair.value.pairs != nil || (key == "leases" && pair.value.items != nil) else {
+                    throw PluginError(message: "t.plugin: \(key) must be a table")
+                }
             case "now", "secret_prefixes": break
             case _ where tables.contains(key): break
             default: throw PluginError(message: "t.plugin: unknown option \(key)")
@@ -144,7 +156,7 @@ final class PluginUnderTest {
         return toml
     }
 
-    private func note(_ hook: PluginHook, _ statistics: (instructions: UInt64, nanoseconds: UInt64)) {
+    func note(_ hook: PluginHook, _ statistics: (instructions: UInt64, nanoseconds: UInt64)) {
         var maximum = maxima[hook] ?? Maximum()
         maximum.calls += 1
         maximum.instructions = max(maximum.instructions, statistics.instructions)
@@ -183,49 +195,7 @@ final class PluginUnderTest {
         return .table(pairs)
     }
 
-    /// Takes a write, a call or a step of a timer through all its hooks, and applies it to the store.
-    ///
-    /// - Returns: the fields of the decision, and what the script has returned.
-    func execute(_ original: PluginRequest, _ identity: PluginIdentity, _ script: ScriptCall? = nil)
-        -> (fields: [(String, LuaValue)], result: [UInt8]?)
-    {
-        var request = original.withPaths
-        var (decision, result) = loop.evaluate(&request, identity, script: script)
-        var record = loop.records.last
-        if let record { note(record.hook, loop.lastStatistics(0)) }
-        if case .allow(let warnings) = decision, request.isWrite {
-            let requirements = loop.requestRequirements
-            let applied = store.apply(request, requirements)
-            let outcome = requirements?.failed(applied.unmet, request, identity)
-            let failure = outcome?.denial ?? applied.error.map { RPCStatus(.failedPrecondition, $0.message) }
-            decision = failure.map(Decision.deny) ?? .allow(warnings: warnings + (outcome?.warnings ?? []))
-            record = outcome?.decisions.first ?? record
-        }
-        return (Self.fields(of: decision, record, request), decision.isAllowed ? result : nil)
-    }
-
-    func call(_ name: String, _ arguments: [UInt8], _ identity: LuaValue) throws(HostError) -> LuaValue {
-        let script = ScriptCall(procedure: "\(set.plugins[0].id)/\(name)", arguments: arguments)
-        guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
-        let (fields, result) = execute(script.request, try TestValues.identity(identity), script)
-        return .table(fields + (result.map { [("result", .string($0))] } ?? []))
-    }
-
-    /// Runs all steps of one run of a timer. The decision is that of the last step.
-    func runTimer(_ name: String) throws(HostError) -> LuaValue {
-        var cursor: [UInt8]?
-        for step in 1...Int64(ScriptCall.maxSteps) {
-            let script = ScriptCall(
-                timer: name, of: set.plugins[0].id, startedAt: clock.now, step: step, cursor: cursor)
-            guard set.has(script) else { throw HostError("the manifest declares no timer \(name)") }
-            let (fields, result) = execute(script.request, script.timerIdentity, script)
-            guard let result else { return .table(fields + [("steps", .integer(step))]) }
-            cursor = result
-        }
-        throw HostError("the run has more than \(ScriptCall.maxSteps) steps")
-    }
-
-    private static func fields(of decision: Decision, _ record: DecisionRecord?, _ request: PluginRequest)
+    static func fields(of decision: Decision, _ record: DecisionRecord?, _ request: PluginRequest)
         -> [(String, LuaValue)]
     {
         var pairs: [(String, LuaValue)] = [("ran", .boolean(record != nil && record?.verdict != .skipped))]
@@ -243,7 +213,9 @@ final class PluginUnderTest {
         }
         if let record {
             switch record.verdict {
-            case .error: pairs.append(("error", .text(record.detail?.text ?? "failed")))
+            case .error:
+                pairs.append(("error", .text(record.detail?.text ?? "failed")))
+                pairs.append(("traceback", .array((record.detail?.traceback ?? []).map { .text($0) })))
             case .deny, .wouldDeny: pairs.append(("reason", .text(record.detail?.text ?? "")))
             case .allow, .changed, .skipped: break
             }
@@ -252,7 +224,7 @@ final class PluginUnderTest {
     }
 
     func authenticate(_ credential: LuaValue, _ peer: LuaValue) throws(HostError) -> LuaValue {
-        let request = try TestValues.credential(credential, peer)
+        let request = try TestValues.credential(credential, peer, plugin: set.plugins[0].id)
         let owner: HookChain
         if case .password = request.credential { owner = worker } else { owner = loop }
         owner.beginRequest()
@@ -263,6 +235,7 @@ final class PluginUnderTest {
         case .identity(let identity):
             pairs = [("verdict", .text("identity")), ("user", .text(identity.user))]
             pairs.append(("roles", .array(identity.roles.map { .text($0) })))
+            if let session = identity.login?.session, !session.isEmpty { pairs.append(("session", .string(session))) }
             if let expires = identity.expires { pairs.append(("expires", .number(expires))) }
         case .pass, .needsWorker, .needsReadIndex: pairs = [("verdict", .text("pass"))]
         case .deny: pairs = [("verdict", .text("deny"))]

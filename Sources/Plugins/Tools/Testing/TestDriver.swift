@@ -9,6 +9,9 @@ import MoonraftText
 /// The VM of one test file, and the plugins that its tests have loaded.
 final class TestDriver {
     private let package: PluginPackage
+    private let sources: LuaSources
+    /// The lines of the running test and of its plugins, in their order.
+    private var output = PluginUnderTest.Log()
     private let updatesGolden: Bool
     private let seed: UInt64
     private var vm: OpaquePointer?
@@ -16,8 +19,9 @@ final class TestDriver {
     private var keys = TestKeys()
     private var scratch: String?
 
-    init(_ package: PluginPackage, updatesGolden: Bool, seed: UInt64) {
+    init(_ package: PluginPackage, _ sources: LuaSources, updatesGolden: Bool, seed: UInt64) {
         self.package = package
+        self.sources = sources
         self.updatesGolden = updatesGolden
         self.seed = seed
     }
@@ -40,6 +44,7 @@ final class TestDriver {
         var options = moonraft_vm_options()
         options.memory_bytes = 128 << 20
         options.seed = seed
+        options.sources = sources.pointer
         options.hook_period = 1000
         options.functions = UnsafePointer(functions.baseAddress)
         options.function_count = Int32(functions.count)
@@ -61,8 +66,10 @@ final class TestDriver {
         for index in 0..<moonraft_vm_test_count(vm) {
             let name = String(cString: moonraft_vm_test_name(vm, index))
             let status = moonraft_vm_test_run(vm, index, Self.budget)
+            let failure = status == MOONRAFT_OK.int32 ? nil : text
             cases.append(
-                PluginTestReport.Case(file: file.path, name: name, failure: status == MOONRAFT_OK.int32 ? nil : text))
+                PluginTestReport.Case(
+                    file: file.path, name: name, failure: failure, output: takeOutput(hasFailed: failure != nil)))
             for plugin in plugins { collect(plugin) }
             plugins.removeAll()
             if status == MOONRAFT_INSTRUCTIONS.int32 || status == MOONRAFT_TIME.int32 || status == MOONRAFT_MEMORY.int32
@@ -71,6 +78,18 @@ final class TestDriver {
             }
         }
         return cases
+    }
+
+    private static let maxOutputLines = 200
+
+    private func takeOutput(hasFailed: Bool) -> [String] {
+        let entries = exchange(&output, with: PluginUnderTest.Log()).all.filter {
+            hasFailed || $0.level == .info || $0.level == .debug
+        }
+        let lines = entries.prefix(Self.maxOutputLines).map {
+            ([$0.message] + $0.fields.map { "\($0.name)=\($0.value)" }).joined(separator: " ")
+        }
+        return lines + (entries.count > lines.count ? ["and \(entries.count - lines.count) more lines"] : [])
     }
 
     private func collect(_ plugin: PluginUnderTest) {
@@ -95,6 +114,8 @@ final class TestDriver {
         guard let vm, let function = HostFunction(rawValue: id) else { return 1 }
         return HostCall(vm: vm, arguments: arguments, count: Int(count)).run { a throws(HostError) in
             switch function {
+            case .logDebug, .logInfo, .logWarn, .logError:
+                output.add(PluginLogEntry(plugin: "", level: .info, message: try a.label(0, "message"), fields: []))
             case .hashSHA256: try SecretFunctions.hash(a)
             case .hashHMAC:
                 let key = HMACKey(.sha256, try a.array(0, "key"))
@@ -138,7 +159,7 @@ final class TestDriver {
         case "plugin":
             guard plugins.count < 64 else { throw HostError("more than 64 plugins in one test") }
             do {
-                plugins.append(try PluginUnderTest(package, options: a.any(1), seed: seed))
+                plugins.append(try PluginUnderTest(package, options: a.any(1), seed: seed, output: output))
             } catch {
                 throw HostError("\(error)")
             }
@@ -149,10 +170,10 @@ final class TestDriver {
         case "write":
             let request = try TestValues.request(a.any(2))
             let identity = try TestValues.identity(a.any(3))
-            guard RPCSet.writes.contains(request.rpc) else { throw HostError("write takes a put, delete_range or txn") }
-            return [.table(try plugin(a).execute(request, identity).fields)]
+            return [try plugin(a).write(request, identity)]
         case "call": return [try plugin(a).call(try a.string(2, "name"), try a.array(3, "arguments"), a.any(4))]
-        case "timer": return [try plugin(a).runTimer(try a.string(2, "name"))]
+        case "timer": return [try plugin(a).run(.timer, try a.string(2, "name"))]
+        case "job": return [try plugin(a).run(.job, try a.string(2, "name"), try a.array(3, "arguments"))]
         case "kv_get": return [try plugin(a).store.get(try a.array(2, "key")).map { .string($0.value) } ?? .null]
         case "authn": return [try plugin(a).authenticate(a.any(2), a.any(3))]
         case "audit": return [try plugin(a).audit(a.any(2))]
@@ -178,8 +199,7 @@ final class TestDriver {
             return []
         case "advance":
             try plugin(a).clock.advance(try a.number(2, "seconds"))
-            try plugin(a).store.expire()
-            return []
+            return [try plugin(a).expireLeases()]
         case "keyset": return [.text(try keyset(a.any(1)))]
         case "jwt": return [.text(try token(a.any(1)))]
         case "fixture":

@@ -24,6 +24,8 @@ enum TestPrelude {
           return d
         end
 
+        function P:job(name, args) return checked(call("job", self.h, name, args == nil and "" or json.encode(args))) end
+
         function t.plugin(options)
           local ok, h = call("plugin", options or {})
           if not ok then error(h, 2) end

@@ -1,4 +1,5 @@
 import MoonraftPluginRuntime
+import MoonraftStateMachine
 
 /// Requests, identities, credentials, records and events that tests write as tables.
 enum TestValues {
@@ -121,15 +122,23 @@ enum TestValues {
             peer: value["peer"]?.string ?? "127.0.0.1:40000", source: source ?? (user.isEmpty ? .none : .plugin))
     }
 
-    static func credential(_ value: LuaValue, _ peer: LuaValue) throws(HostError) -> AuthnRequest {
-        _ = try check(value, "the credential", ["user", "password", "token", "metadata", "kind"])
+    /// - Parameter plugin: the id of the binding, for a session.
+    static func credential(_ value: LuaValue, _ peer: LuaValue, plugin: String) throws(HostError) -> AuthnRequest {
+        _ = try check(value, "the credential", ["user", "password", "token", "session", "metadata", "kind"])
         var request: AuthnRequest
         if let password = value["password"]?.bytes {
             request = AuthnRequest(.password(user: value["user"]?.string ?? "", password: password))
         } else if let token = value["token"]?.bytes {
             request = AuthnRequest(.token(token))
+        } else if let session = value["session"]?.bytes {
+            let user = value["user"]?.string ?? ""
+            request = AuthnRequest(
+                .login(
+                    PluginLogin(
+                        token: "", plugin: plugin, fingerprint: "", user: user, roles: [], expires: nil,
+                        session: session)))
         } else {
-            throw HostError("the credential needs password or token")
+            throw HostError("the credential needs password, token or session")
         }
         request.metadata = (value["metadata"]?.pairs ?? []).map { ($0.key.described, $0.value.described) }
         request.peer = "127.0.0.1:40000"

@@ -104,15 +104,24 @@ package final class PolicyTrial {
     /// Whether the policy may read the store, or has set a condition so far.
     package var usesStore: Bool { hasSetConditions || self.set.plugins.contains(where: \.readsStore) }
 
-    /// The first step of each timer, as if it ran now.
-    package var timerSteps: [RecordedRequest] {
+    /// The first step of each timer and job, as if it ran now.
+    package var firstSteps: [RecordedRequest] {
         self.set.plugins.flatMap { plugin in
-            plugin.timers.keys.sorted().map { name in
-                let step = ScriptCall(timer: name, of: plugin.id, startedAt: clock.now, step: 1, cursor: nil)
-                return RecordedRequest(step.request, identity: step.timerIdentity, place: "now")
-            }
+            let steps =
+                plugin.timers.keys.sorted().map { firstStep($0, .timer, of: plugin.id) }
+                + plugin.jobs.keys.sorted().map { firstStep($0, .job, of: plugin.id) }
+            return steps.map { RecordedRequest($0.request, identity: $0.timerIdentity, place: "now") }
         }
     }
+
+    private func firstStep(_ function: String, _ hook: PluginHook, of plugin: String) -> ScriptCall {
+        ScriptCall(
+            step: function, of: plugin,
+            ScriptCall.firstState(of: hook, version: set[plugin]?.version ?? "", now: clock.now))
+    }
+
+    /// Whether later requests see the writes that the policy adds to earlier ones, in reads of single keys.
+    package var assumesAddedWrites = false
 
     /// Runs the request hooks in their order. Returns nil if the request would pass unchanged.
     package func ask(_ recorded: RecordedRequest) -> Finding? {
@@ -136,13 +145,13 @@ package final class PolicyTrial {
         return finding
     }
 
-    /// The procedure or timer of this policy that a request has run. Records do not have the cursor of a timer.
+    /// The procedure, timer or job of this policy that a request has run. Records do not have the cursor of a timer.
     private func script(of request: PluginRequest) -> ScriptCall? {
-        guard request.rpc == .call || request.rpc == .timer else { return nil }
+        guard request.rpc.runsScript else { return nil }
         let call = ScriptCall(procedure: request.name, arguments: request.ops.first?.value ?? [])
         let script =
             request.rpc == .call
-            ? call : ScriptCall(timer: call.function, of: call.plugin, startedAt: clock.now, step: 1, cursor: nil)
+            ? call : firstStep(call.function, request.rpc == .job ? .job : .timer, of: call.plugin)
         return set.has(script) ? script : nil
     }
 
@@ -155,7 +164,7 @@ package final class PolicyTrial {
             if recorded.hidesValues && request.rpc == .call { chain.scope.hasReadHiddenValue = true }
         } else {
             // The admission hooks see the script of another plugin as a transaction of its writes.
-            if request.rpc == .call || request.rpc == .timer {
+            if request.rpc.runsScript {
                 request.rpc = .txn
                 request.ops = Array(request.added)
             }
@@ -185,6 +194,7 @@ package final class PolicyTrial {
                 hook: record.hook.name, text: record.detail?.text ?? "")
         }
         if request.ops != before {
+            if assumesAddedWrites, script == nil { store.assume(request.added) }
             let change = chain.records.last { $0.verdict == .changed }
             return Finding(
                 verdict: .changed, plugin: change?.plugin.id ?? "", hook: (change?.hook ?? .admitMutate).name,

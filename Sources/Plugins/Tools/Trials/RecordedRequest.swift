@@ -30,7 +30,7 @@ extension RecordedRequest {
     /// Reads a line of an audit file. Returns nil for records that no policy evaluates.
     init?(audit record: JSONValue, place: String) {
         guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name),
-            RPCSet.authorizable.contains(rpc) || rpc == .timer
+            RPCSet.authorizable.contains(rpc) || rpc.runsScript
         else { return nil }
         var request = PluginRequest(rpc: rpc)
         request.name = record["name"]?.string ?? ""

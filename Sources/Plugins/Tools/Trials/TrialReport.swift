@@ -81,7 +81,7 @@ package enum TrialText {
     }
 
     private static func described(_ request: PluginRequest) -> String {
-        if request.rpc == .call || request.rpc == .timer { return "\(request.rpc.name) \(request.name.quotedForJSON)" }
+        if request.rpc.runsScript { return "\(request.rpc.name) \(request.name.quotedForJSON)" }
         guard let first = request.ops.first else { return "\(request.rpc.name)" }
         let more = request.ops.count > 1 ? " and \(request.ops.count - 1) more" : ""
         return "\(request.rpc.name) \(quoted(first.key))\(more)"

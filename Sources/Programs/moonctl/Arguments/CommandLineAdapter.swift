@@ -98,6 +98,7 @@ struct CommandLineAdapter {
         command = next
         path.append(next.name)
         if isGroup { return }
+        if next == LocalPluginCommands.Scan.self, try readLiveScan(rest) { return rest = [] }
         if next is any LocalPluginCommand.Type {
             forwarded = rest.map { text($0) }
             rest = []
@@ -106,6 +107,24 @@ struct CommandLineAdapter {
         signature = CommandSignature(of: next)
         rest = unknown.map(\.word) + rest
         unknown = []
+    }
+
+    /// `plugin scan` reads a running cluster with `--live`, or with `--endpoints` and no file. Returns false for a local scan.
+    private mutating func readLiveScan(_ rest: Words) throws -> Bool {
+        let names = (unknown.map(\.word) + rest).map(flagName)
+        guard names.contains("--live") || names.contains("--endpoints") else { return false }
+        var live = self
+        live.command = PluginLiveScan.self
+        live.path[path.count - 1] = PluginLiveScan.name
+        live.signature = CommandSignature(of: PluginLiveScan.self)
+        live.unknown = []
+        do {
+            try live.read(unknown.map(\.word) + rest)
+        } catch  where !names.contains("--live") {
+            return false
+        }
+        self = live
+        return true
     }
 
     // MARK: Flags

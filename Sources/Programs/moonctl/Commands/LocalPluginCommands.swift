@@ -48,7 +48,8 @@ enum LocalPluginCommands {
 
     struct Scan: LocalPluginCommand {
         static let configuration = CommandConfiguration(
-            commandName: "scan", abstract: "Shows which keys a policy would reject now.")
+            commandName: "scan",
+            abstract: "Shows which keys a policy would reject now; with --live, in a running cluster.")
         @Argument(completion: .file()) var arguments: [String] = []
     }
 

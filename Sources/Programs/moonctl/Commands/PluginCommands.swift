@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftText
+import MoonraftWire
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginSetCommands.swift and LocalPluginCommands.swift.
@@ -12,7 +13,9 @@ struct PluginCommands: AsyncParsableCommand {
         commandName: "plugin", abstract: "Plugin related commands.",
         groupedSubcommands: [
             CommandGroup(name: "Local", subcommands: LocalPluginCommands.all),
-            CommandGroup(name: "Cluster", subcommands: PluginSetCommands.all),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: PluginSetCommands.all + [PluginRun.self, PluginErrors.self, PluginLiveScan.self]),
             CommandGroup(name: "Member", subcommands: [Bound.self, Status.self, Reload.self]),
         ])
 
@@ -40,7 +43,7 @@ struct PluginCommands: AsyncParsableCommand {
     struct Status: ClientCommand {
         static let configuration = CommandConfiguration(
             commandName: "status",
-            abstract: "Prints the decisions, procedures and timers of plugins, and where shadows differ.",
+            abstract: "Prints the decisions, procedures, timers and jobs of plugins, and where shadows differ.",
             discussion: """
                 EXAMPLES:
                   # What they have decided
@@ -123,7 +126,7 @@ struct PluginCommands: AsyncParsableCommand {
     private static func ask<Response: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
     ) async throws(ConnectError) -> Response {
-        // A token that a plugin has issued is valid on one member only.
+        // Below feature level 0.6, a token that a plugin has issued is valid on one member only.
         let options = session.options
         let token: String?
         do throws(CallError) {
@@ -138,123 +141,6 @@ struct PluginCommands: AsyncParsableCommand {
         } catch {
             let text = SettingText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
             throw ConnectError("\(endpoint): HTTP status \(response.status): \(text)")
-        }
-    }
-}
-
-/// One plugin on one node.
-struct PluginEntry: Sendable {
-    struct Plugin: Decodable, Sendable {
-        let id: String
-        let name: String
-        let version: String
-        let digest: String
-        let mode: String
-        let hooks: [String]
-        let calls: UInt64
-        let denies: UInt64
-        let errors: UInt64
-        /// Nil unless it is a shadow.
-        let shadowOf: String?
-        let differences: ShadowComparison?
-        /// Procedures and timers: `kind`, `name` and `help`; for a timer also `last_run` and `due`, if they are known.
-        let scripts: [[String: String]]?
-
-        private enum CodingKeys: String, CodingKey {
-            case id, name, version, digest, mode, hooks, calls, denies, errors, differences, scripts
-            case shadowOf = "shadow_of"
-        }
-    }
-
-    let endpoint: String
-    let plugin: Plugin
-
-    /// All information from the node. Both commands use it.
-    var json: JSONValue {
-        var object = JSONObject()
-        object.set("endpoint", .string(endpoint))
-        object.set("id", .string(plugin.id))
-        object.set("name", .string(plugin.name))
-        object.set("version", .string(plugin.version))
-        object.set("digest", .string(plugin.digest))
-        object.set("mode", .string(plugin.mode))
-        object.set("hooks", .array(plugin.hooks.map { .string($0) }))
-        object.set("calls", .unsigned(plugin.calls))
-        object.set("denies", .unsigned(plugin.denies))
-        object.set("errors", .unsigned(plugin.errors))
-        if let original = plugin.shadowOf { object.set("shadow_of", .string(original)) }
-        if let differences = plugin.differences { object.set("differences", differences.json) }
-        if let scripts = plugin.scripts { object.set("scripts", .array(scripts.map(JSONValue.init(texts:)))) }
-        return .object(object)
-    }
-
-    func fields(_ output: inout Output) {
-        for (name, text) in [
-            ("Endpoint", endpoint), ("ID", plugin.id), ("Name", plugin.name),
-            ("Version", plugin.version), ("Digest", plugin.digest), ("Mode", plugin.mode),
-        ] { output.line("\"\(name)\" : \(GoText.quote(text))") }
-        for hook in plugin.hooks { output.line("\"Hook\" : \(GoText.quote(hook))") }
-        for (name, count) in [
-            ("Calls", plugin.calls), ("Denies", plugin.denies), ("Errors", plugin.errors),
-        ] { output.line("\"\(name)\" : \(count)") }
-        if let differences = plugin.differences { output.line("\"Differences\" : \(differences.total)") }
-        output.line("")
-    }
-}
-
-/// The plugins of nodes. The commands differ only in the columns after the endpoint and the id.
-struct PluginReport: Report {
-    static var formats: Set<OutputFormat> { [.simple, .fields, .json, .table] }
-
-    let entries: [PluginEntry]
-    let headings: [String]
-    /// Lines for people, after the rows.
-    var notes: [String] = []
-    let cells: (PluginEntry.Plugin) -> [String]
-
-    func fields(_ output: inout Output) { for entry in entries { entry.fields(&output) } }
-
-    func json(_ style: OutputStyle) -> JSONValue { .array(entries.map(\.json)) }
-
-    func table() -> Table {
-        Table(
-            headings: ["endpoint", "ID"] + headings,
-            rows: entries.map { [$0.endpoint, $0.plugin.id] + cells($0.plugin) })
-    }
-}
-
-extension PluginReport {
-    /// The list of plugins.
-    static func list(_ entries: [PluginEntry]) -> PluginReport {
-        PluginReport(entries: entries, headings: ["name", "version", "mode", "digest"]) {
-            [$0.name, $0.version, $0.mode, $0.digest]
-        }
-    }
-
-    /// Each procedure and timer, as the first member that has it reports it.
-    private static func scriptLines(_ entries: [PluginEntry]) -> [String] {
-        var seen: Set<String> = []
-        let lines = entries.flatMap { entry in
-            (entry.plugin.scripts ?? []).flatMap { script -> [String] in
-                let title = "\(script["kind"] ?? "") \(entry.plugin.id)/\(script["name"] ?? "")"
-                let details = [
-                    script["help"], script["last_run"].map { "Last run \($0)." }, script["due"].map { "Due \($0)." },
-                ]
-                let text = details.compactMap(\.self).filter { !$0.isEmpty }.joined(separator: " ")
-                guard seen.insert(title).inserted else { return [] }
-                return TerminalText.wrap(text.isEmpty ? title : "\(title): \(text)", indent: 0, hanging: 2)
-            }
-        }
-        return lines.isEmpty ? [] : [""] + lines
-    }
-
-    /// The plugins' counters since they were loaded.
-    static func status(_ entries: [PluginEntry]) -> PluginReport {
-        PluginReport(
-            entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"],
-            notes: scriptLines(entries) + ShadowReport.lines(entries)
-        ) {
-            [$0.mode, $0.hooks.joined(separator: " "), "\($0.calls)", "\($0.denies)", "\($0.errors)"]
         }
     }
 }

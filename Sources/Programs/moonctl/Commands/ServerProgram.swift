@@ -17,6 +17,12 @@ enum ServerProgram {
         throw missing(String(cString: strerror(errno)), for: command)
     }
 
+    /// Runs a command on this process's streams. Returns nil if it has succeeded.
+    static func wait(for words: [String], of command: String) async throws(CommandError) -> ChildProcess.Failure? {
+        let program = try path(["moonraft"], for: command)
+        return await ChildProcess.run(([program] + words).map { Array($0.utf8) }, adding: ["MOONCTL_FORWARDED=1"])
+    }
+
     /// Runs a command and returns its standard output. It prints its errors itself.
     static func output(of words: [String], input: Data = Data()) async throws(CommandError) -> Data {
         let program = try path(["moonraft"], for: "a new set of plugins")

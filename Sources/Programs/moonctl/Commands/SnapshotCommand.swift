@@ -45,21 +45,29 @@ struct SnapshotCommands: AsyncParsableCommand {
                     "snapshot must be requested to one selected node, not multiple [\(endpoints.joined(separator: " "))]"
                 )
             }
-            try await session.authenticate()
             // As in etcdctl, there is no time limit by default, because a large backend takes long.
-            var options = ClusterChannel.Options(timeout: global.commandTimeout)
-            options.headers = [("moonraft-snapshot-format", format)]
-            options.retries = false
-            var file = try PartFile(path)
-            do throws(CommandError) {
-                let version = try await receive(session, options, &file)
-                try file.finish()
-                session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
-                if !version.isEmpty { session.line("Server version \(version)") }
-            } catch {
-                file.discard()
-                throw error
-            }
+            let version = try await save(to: path, format: format, session, timeout: global.commandTimeout)
+            session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
+            if !version.isEmpty { session.line("Server version \(version)") }
+        }
+    }
+
+    /// Saves the backend of the session's member. Returns the server's version.
+    static func save(to path: [UInt8], format: String, _ session: Session, timeout: Duration?)
+        async throws(CommandError) -> String
+    {
+        try await session.authenticate()
+        var options = ClusterChannel.Options(timeout: timeout)
+        options.headers = [("moonraft-snapshot-format", format)]
+        options.retries = false
+        var file = try PartFile(path)
+        do throws(CommandError) {
+            let version = try await receive(session, options, &file)
+            try file.finish()
+            return version
+        } catch {
+            file.discard()
+            throw error
         }
     }
 

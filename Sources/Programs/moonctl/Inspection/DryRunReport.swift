@@ -15,12 +15,14 @@ extension Moonraftpb_DryRunResponse: Report {
         }
         for write in writes { output.line("  " + Self.line(write)) }
         if moreWrites > 0 { output.line("  and \(moreWrites) more writes") }
+        if !result.isEmpty { output.line("Result: " + Columns.line(result)) }
         for warning in warnings { output.line(palette.message(Columns.line("Warning: plugin \(warning)"))) }
         // The lines above already show changes, warnings and the reasons that clients get.
         for decision in decisions
         where !decision.text.isEmpty && !([message] + warnings).contains(where: { $0.hasSuffix(decision.text) }) {
             let verdict = ["would_deny": "would reject", "deny": "rejects", "error": "fails"][decision.verdict]
             output.line(Columns.line("Plugin \(decision.plugin) \(verdict ?? decision.verdict): \(decision.text)"))
+            for line in decision.traceback { output.line("    " + Columns.line(line)) }
         }
         output.error("This was a dry run. Nothing was written.")
     }
@@ -49,6 +51,7 @@ extension Moonraftpb_DryRunResponse: Report {
         object.ifTrue("succeeded", succeeded)
         object.unlessEmpty("writes", writes.map(Self.json))
         object.unlessZero("more_writes", moreWrites)
+        object.unlessEmpty("result", result)
         object.unlessEmpty("warnings", warnings.map(JSONValue.string))
         object.unlessEmpty(
             "decisions",

@@ -1,31 +1,3 @@
-/// The requests that a shadow has decided differently from its plugin, as one member reports them.
-struct ShadowComparison: Decodable, Sendable {
-    /// By hook.
-    let counts: [String: UInt64]
-    /// Oldest first. Each has `time`, `hook`, the decisions `plugin` and `shadow`, and fields of the request.
-    let recent: [[String: String]]
-
-    var total: UInt64 { counts.values.reduce(0, &+) }
-
-    var json: JSONValue {
-        JSONValue(sorted: [
-            "counts": JSONValue(sorted: counts.mapValues { .unsigned($0) }),
-            "recent": .array(recent.map(JSONValue.init(texts:))),
-        ])
-    }
-}
-
-extension JSONValue {
-    fileprivate init(sorted fields: [String: JSONValue]) {
-        var object = JSONObject()
-        for (name, value) in fields.sorted(by: { $0.key < $1.key }) { object.set(name, value) }
-        self = .object(object)
-    }
-
-    /// An object with its fields in the order of their names.
-    init(texts: [String: String]) { self.init(sorted: texts.mapValues { .string($0) }) }
-}
-
 /// The part of `plugin status` that shows where shadows differ, on all members together.
 enum ShadowReport {
     /// The JSON output has all that the members keep.

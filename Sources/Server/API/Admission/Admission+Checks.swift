@@ -4,6 +4,7 @@ import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
+import NIOCore
 
 extension Admission {
     func decide(_ check: AdmissionCheck, _ message: UnsafeRawBufferPointer) -> Decision {
@@ -17,10 +18,11 @@ extension Admission {
         case .identity: beginEvaluation(message)
         case .leaseKeys: attachLeaseKeys()
         case .authz: evaluation?.authorize() ?? .allow
-        case .script: script.flatMap { evaluation?.run($0) } ?? .allow
+        case .script: evaluation?.runScript() ?? .allow
         case .conflicts: evaluation?.hasAdditions == true ? checkConflicts(message) : .allow
         case .retry: .wait(for: .turn)
         case .admitMutate: evaluation?.mutate(message) ?? .allow
+        case .chosenLeases: checkChosenLeases()
         case .admitValidate: evaluation?.validate(message) ?? .allow
         case .audit: recordDecision()
         case .permissions: checkPermissions(message)
@@ -102,7 +104,10 @@ extension Admission {
 
     private func beginEvaluation(_ message: UnsafeRawBufferPointer) -> Decision {
         evaluation = nil
-        guard let gate = path.gate, script != nil || gate.selects(method), let kind = method.pluginKind else {
+        // An earlier evaluation may have waited, and a lease ends with exactly the keys that its hooks have seen.
+        leases = nil
+        guard let gate = path.gate, script != nil || isForced || gate.selects(method), let kind = method.pluginKind
+        else {
             return .allow
         }
         let claimed =
@@ -117,9 +122,11 @@ extension Admission {
         }
         if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
         do {
-            let decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
+            var decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
+            if isForced, decoded.rpc == .leaseRevoke { decoded = .expiry(of: decoded.lease) }
+            decoded.isForced = isForced
             evaluation = HookEvaluation(gate, method, decoded, caller, calledMethod: Method(call))
-            if script != nil { evaluation?.begin(nil, hasReadIndex: isCurrent, attempts) }
+            evaluation?.script = script
             return .allow
         } catch {
             return .deny(.undecodable(error))
@@ -128,13 +135,30 @@ extension Admission {
 
     private func attachLeaseKeys() -> Decision {
         guard let evaluation else { return .allow }
-        if leases == nil, evaluation.needsLeaseKeys {
+        if leases == nil, evaluation.needsLeaseKeys || !chosenLeases.isEmpty {
             // Renewals are frequent, and slightly outdated keys do no harm to them.
             return .wait(for: isCurrent || method == .leaseKeepAlive ? .leaseKeys : .readIndex)
         }
+        if isForced, let attempts, NIODeadline.now() >= attempts.deadline { return .deny(.scriptsTooSlow) }
         evaluation.begin(leases, hasReadIndex: isCurrent, attempts)
         return .allow
     }
+
+    /// Roles are checked at apply, but an `authz` hook has decided before the scripts chose their leases.
+    private func checkChosenLeases() -> Decision {
+        guard let unchecked = evaluation?.uncheckedLeases, !unchecked.isEmpty else { return .allow }
+        chosenLeases.formUnion(unchecked)
+        guard chosenLeases.count <= Self.maxChosenLeases else {
+            return .deny(
+                RPCStatus(
+                    .failedPrecondition,
+                    "moonraft: scripts attach keys to more than \(Self.maxChosenLeases) leases that the request does not name"
+                ))
+        }
+        return evaluation?.suspend(for: .chosenLeases) ?? .allow
+    }
+
+    private static let maxChosenLeases = 128
 
     private func checkConflicts(_ message: UnsafeRawBufferPointer) -> Decision {
         guard let evaluation else { return .allow }
@@ -176,6 +200,7 @@ extension Admission {
 }
 
 extension RPCStatus {
+    static let scriptsTooSlow = RPCStatus(.deadlineExceeded, "moonraft: the scripts have not finished in time")
     static let pluginsMissing = RPCStatus(
         .unavailable, "moonraft: this member has not loaded the plugins of the cluster; see its log",
         reason: .memberNotServing)

@@ -23,10 +23,10 @@ extension Admission {
         case .lease:
             if isCurrent { return findLease(resume) }
             wait(for: .readIndex) { [self] failure in failure == nil ? findLease(resume) : resume(failure) }
-        case .appliedState:
+        case .appliedState, .chosenLeases:
             let attempts = attempts ?? Attempts(call)
             self.attempts = attempts
-            attempts.needsAppliedState = true
+            if dependency == .appliedState { attempts.needsAppliedState = true }
             evaluation?.keepSideEffects(in: attempts)
             resume(nil)
         case .turn:
@@ -58,14 +58,15 @@ extension Admission {
     // MARK: Leases
 
     private func findLeaseKeys(_ resume: @escaping (RPCStatus?) -> Void) {
-        guard let ids = evaluation?.leaseIDs, !ids.isEmpty else {
+        let ids = Set(evaluation?.leaseIDs ?? []).union(chosenLeases)
+        guard let limit = evaluation?.request.maxShownLeaseKeys, !ids.isEmpty else {
             preconditionFailure("a request to \(method) waits for the keys of leases, but uses none")
         }
         var found = RequestLeases(method)
         var failure: RPCStatus?
         var outstanding = ids.count
         for id in ids {
-            keys(ofLease: id) { [self] result in
+            context.keys(ofLease: id, atMost: limit) { [self] result in
                 switch result {
                 case .success(let keys): found.add(id, keys)
                 case .failure(let status): failure = status
@@ -87,10 +88,10 @@ extension Admission {
             evaluation.supply(lease)
             resume(nil)
         }
-        keys(ofLease: id) { [context] result in
-            let keys: LeaseKeys
+        context.keys(ofLease: id, atMost: PluginRequest.maxLeaseKeys) { [context] result in
+            let keys: LeaseKeys.List
             switch result {
-            case .success(let known?): keys = known
+            case .success(let known?): keys = known.attached
             case .success(nil): return found(nil)
             case .failure(let status): return resume(status)
             }
@@ -101,7 +102,7 @@ extension Admission {
                         status.map {
                             PluginLease(
                                 ttl: $0.grantedTTLSeconds, remaining: $0.remainingSeconds ?? 0, keyCount: keys.count,
-                                keys: keys.keys.count == keys.count ? keys.keys : nil)
+                                keys: keys.isComplete ? keys.keys : nil)
                         })
                 case .rejected(let error): resume(RPCStatus(error))
                 default: preconditionFailure("a query for the time to live of a lease got \(response)")
@@ -111,17 +112,4 @@ extension Admission {
         }
     }
 
-    /// The result is nil if the lease does not exist.
-    private func keys(ofLease id: Int64, _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void) {
-        let query = PendingQuery(loopIndex: context.loop.index) { response in
-            switch response {
-            case .leaseKeys(let keys): body(.success(keys))
-            case .rejected(let error): body(.failure(RPCStatus(error)))
-            default: preconditionFailure("a query for the keys of a lease got \(response)")
-            }
-        }
-        if !context.node.leaseKeys(id, atMost: PluginRequest.maxLeaseKeys, query, context.turns) {
-            body(.failure(.tooManyRequests))
-        }
-    }
 }

@@ -21,9 +21,13 @@ final class Admission {
     var identity: CallerIdentity?
     /// The keys of the request's leases, once they are known.
     var leases: RequestLeases?
+    /// The leases to which scripts have attached keys in an earlier evaluation, although the client has not named them.
+    var chosenLeases: Set<Int64> = []
+    /// Whether the member deletes keys by itself (``PluginRequest/isForced``).
+    var isForced = false
     /// Nil if no plugin is bound to the method, and before the `identity` check.
     var evaluation: HookEvaluation?
-    /// The procedure or timer that the request runs. The message is then not decoded.
+    /// The procedure, timer or job that the request runs. The message is then not decoded.
     var script: ScriptRequest?
     /// Nil until a script's tracked reads matter.
     var attempts: Attempts?
@@ -99,6 +103,8 @@ final class Admission {
         next.identity = identity
         next.script = script
         next.attempts = attempts
+        next.chosenLeases = chosenLeases
+        next.isForced = isForced
         return {
             next.path.gate?.engine.conflicts.add(1, ordering: .relaxed)
             message.withUnsafeBytes { next.run($0, then: completion) }

@@ -20,9 +20,12 @@ enum AdmissionCheck {
     /// Adds the keys of the request's leases for the hooks.
     case leaseKeys
     case authz
-    /// Runs the procedure or timer.
+    /// Runs the procedure, timer or job.
     case script
-    case admitMutate, admitValidate
+    case admitMutate
+    /// `authz` has seen the keys of the leases to which scripts attach keys.
+    case chosenLeases
+    case admitValidate
     /// No other request is about to change what the scripts have read, and none has an older claim to what they write.
     case conflicts
     /// Begins the admission of a request whose entry has had a conflict.
@@ -33,16 +36,22 @@ enum AdmissionCheck {
     case permissions
 
     /// The checks of the plugins, in the order of docs/plugins/guide.md#order-of-a-request.
-    static let hooks: [Self] = [.identity, .leaseKeys, .authz, .admitMutate, .admitValidate, .conflicts, .audit]
+    static let hooks: [Self] = [
+        .identity, .leaseKeys, .authz, .admitMutate, .chosenLeases, .admitValidate, .conflicts, .audit,
+    ]
     /// The same for a call of a procedure.
-    static let callHooks: [Self] = [.identity, .authz, .script, .admitMutate, .admitValidate, .conflicts, .audit]
+    static let callHooks: [Self] = [
+        .identity, .leaseKeys, .authz, .script, .admitMutate, .chosenLeases, .admitValidate, .conflicts, .audit,
+    ]
 
-    /// The same for a dry run, which cannot have a conflict.
-    static let dryRunHooks = hooks.filter { $0 != .conflicts }
+    /// The same for a request without a client, which needs no permission: a timer, a job, or keys that the member deletes.
+    static let ownHooks: [Self] = [.plugins] + callHooks.filter { $0 != .authz && $0 != .chosenLeases }
+    /// The same for a dry run of a write or a call. It cannot have a conflict.
+    static let dryRunHooks = callHooks.filter { $0 != .conflicts }
 
     var runsHooks: Bool {
         switch self {
-        case .authz, .script, .admitMutate, .admitValidate, .conflicts: true
+        case .authz, .script, .admitMutate, .chosenLeases, .admitValidate, .conflicts: true
         default: false
         }
     }
@@ -142,12 +151,12 @@ struct AdmissionState: Equatable {
         switch dependency {
         case .readIndex, .lease: readIndex = .applied
         case .readIndexIfPossible: readIndex = failure == nil ? .applied : .unavailable
-        case .plugins, .leaseKeys, .appliedState, .turn: break
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases: break
         // The decision is final once it is recorded.
         case .auditRecord: return advance()
         }
         // One set of plugins must evaluate the whole request, on one state of the store.
-        let startsOver = pluginsWereReplaced || dependency == .appliedState || dependency == .turn
+        let startsOver = pluginsWereReplaced || [.appliedState, .turn, .chosenLeases].contains(dependency)
         guard startsOver, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
         warnings = []
         return run(at: first)

@@ -21,8 +21,12 @@ final class HookEvaluation {
     /// Nil if no script has run.
     private var startedAt: Instant?
     private var hasChangedOperations = false
-    /// The procedure or timer whose writes `request` holds, once it has run.
-    private var script: ScriptRequest?
+    /// Whether `request` still has the keys that only `authz` sees.
+    private var showsGuardedKeys = false
+    /// The procedure, timer or job that the request runs.
+    var script: ScriptRequest?
+    /// Whether `request` holds the writes of that script.
+    private var hasRunScript = false
     /// What the entry needs besides the message, after the last hook.
     private(set) var draft: Additions?
     /// The decisions and requirements of a dry run, once they are recorded.
@@ -59,6 +63,18 @@ final class HookEvaluation {
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
 
+    /// The leases to which scripts attach keys for the caller, and whose keys the `authz` hooks have not seen.
+    var uncheckedLeases: Set<Int64> {
+        guard hasChangedOperations || hasRunScript, let rpc = method.pluginKind, chain.set.selects(rpc).contains(.authz)
+        else { return [] }
+        let chosen = request.ops.filter { op in
+            guard op.kind == .put, op.lease != 0, leases?.includes(op.lease) != true else { return false }
+            // As at apply (StateMachine/Auth/LeaseAccess.swift), a write that changes nobody's access needs no permission.
+            return op.author == nil || ![op.key, request.cause(of: op)].contains { gate.lease(of: $0) == op.lease }
+        }
+        return Set(chosen.map(\.lease))
+    }
+
     /// The lease for which the suspended hook waits.
     var wantedLease: Int64? { suspension?.replay.wantedLease }
 
@@ -72,36 +88,51 @@ final class HookEvaluation {
     /// - Parameter attempts: nil for the first evaluation of the request.
     func begin(_ leases: RequestLeases?, hasReadIndex: Bool, _ attempts: Attempts?) {
         self.leases = leases
-        leases?.attach(to: &request)
+        leases?.attachGuardedKeys(to: &request)
+        showsGuardedKeys = leases != nil
         chain.beginRequest(
             hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
             earlier: attempts?.sideEffects)
-        if leases != nil || method == .call || chain.skipCachedHooks(request, identity) {
+        if request.endsLease, let keys = leases?[request.lease], gate.context.status.featureLevel >= .version06 {
+            chain.track(keys, endedBy: request)
+        }
+        if leases != nil || script != nil || request.isForced || chain.skipCachedHooks(request, identity) {
             startedAt = Instant.now
         }
     }
 
     func authorize() -> Decision { run { chain.authorize(request, identity) } }
 
-    /// Runs a procedure or a timer. The following hooks see its writes as a transaction.
-    func run(_ script: ScriptRequest) -> Decision {
-        run {
+    /// Keeps the state of the chain during a wait that no hook has asked for.
+    func suspend(for dependency: Decision.Dependency) -> Decision { run { .wait(for: dependency) } }
+
+    private func endAuthorization() {
+        if showsGuardedKeys { leases?.attachEndingKeys(to: &request) }
+        showsGuardedKeys = false
+    }
+
+    /// Runs the procedure, timer or job. The following hooks see its writes as a transaction.
+    func runScript() -> Decision {
+        guard let script else { return .allow }
+        endAuthorization()
+        return run {
             let (decision, result) = chain.run(script.call, &request, identity)
+            script.notes = chain.scope.notes
             guard decision.isAllowed else { return decision }
-            self.script = script
+            hasRunScript = true
             script.result = result
             script.revision = chain.reads?.revision
             return decision
         }
     }
 
-    /// Whether a procedure or timer has made no write, so the admission hooks have nothing to decide.
-    private var isEmptyScript: Bool { script != nil && request.ops.isEmpty }
+    /// Whether a procedure, timer or job has made no write, so the admission hooks have nothing to decide.
+    private var isEmptyScript: Bool { hasRunScript && request.ops.isEmpty }
 
     /// Runs the `admit_mutate` hooks, then applies the server's own checks to what they have changed.
     func mutate(_ message: UnsafeRawBufferPointer) -> Decision {
         if isEmptyScript { return .allow }
-        request.dropLeaseKeys()
+        endAuthorization()
         let decision = run {
             let (decision, isChanged) = chain.mutate(&request, identity)
             if isChanged { hasChangedOperations = true }
@@ -135,6 +166,7 @@ final class HookEvaluation {
             return .deny(.undecodable(error))
         }
         if let rejection = leases?.rejection { return .deny(rejection) }
+        if request.isForced && request.added.isEmpty { return decision }
         return chain.set.recordsEveryWrite && chain.set.isUnrecorded(audited, identity) ? .deny(.unrecorded) : decision
     }
 
@@ -152,11 +184,17 @@ final class HookEvaluation {
 
     private func draftAdditions(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
         // Without a change, a read or a requirement there is nothing to add. That is the usual case.
-        guard hasChangedOperations || script != nil || chain.reads != nil || chain.requestRequirements != nil else {
+        guard
+            hasChangedOperations || script != nil || request.isForced || chain.reads != nil
+                || chain.requestRequirements != nil
+        else {
             return nil
         }
         let now = Instant.now.uptime.inSeconds
-        draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
+        draft = request.additions(
+            reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements,
+            call: script?.call.hook == .procedure ? script?.call.key : nil
+        ) {
             // A dry run takes no room in a lease.
             gate.leasePool.lease(for: $0, keys: calledMethod == .dryRun ? 0 : $1, now: now) {
                 Int64.random(in: 1 ... .max)
@@ -165,6 +203,10 @@ final class HookEvaluation {
         if let step = script?.timerStep {
             draft = draft ?? Additions()
             draft?.timer = step
+        }
+        if request.isForced {
+            draft = draft ?? Additions()
+            draft?.missedBy = chain.missingFollowers
         }
         return draft?.leases.isEmpty == false ? rewrite(message) : nil
     }
@@ -181,12 +223,12 @@ final class HookEvaluation {
             let next = gate.context.status.appliedIndex.load(ordering: .relaxed) &+ 1
             attempts.footprint = ConflictQueue.Footprint(
                 settled: attempts.needsAppliedState ? draft.reads.map(\.interval) : [],
-                writes: request.ops.filter(\.isWrite).map { KeyInterval($0.key, $0.rangeEnd) })
+                writes: ConflictQueue.Footprint.writes(of: request.ops))
             attempts.sideEffects = chain.sideEffects
             if queue.blocks(attempts.footprint, seniority: attempts.seniority ?? .max) {
                 attempts.seniority = attempts.seniority ?? next
                 attempts.reader = reads.plugins[0]
-                return run { .wait(for: .turn) }
+                return suspend(for: .turn)
             }
             draft.reservationMilliseconds = attempts.reservationMilliseconds(roundTrip: queue.roundTrip)
             draft.isRetry = attempts.losses > 0
@@ -194,7 +236,7 @@ final class HookEvaluation {
         draft.proposer = queue.proposer
         let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
         let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
-        let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [])
+        let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [], of: chain.set)
         let size = proposed.encoded.count + (changedMessage?.count ?? messageBytes)
         let limit = gate.context.options.maxRequestBytes
         guard size <= limit else {
@@ -222,11 +264,16 @@ final class HookEvaluation {
             request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
             records: suspension?.records ?? chain.records,
             rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
-            additions: additions, startedAt: startedAt)
+            additions: additions, statistics: statistics, startedAt: startedAt)
         if calledMethod == .dryRun { dryRun = (decided.records, decided.requirements) }
         let (required, trail) = gate.record(decided)
         requiredRecord = required
         return trail
+    }
+
+    private var statistics: ScriptStatistics? {
+        guard calledMethod != .dryRun, let call = script?.call, chain.set.has(call) else { return nil }
+        return chain.set[call.plugin]?.shared.statistics(of: call.function, call.hook)
     }
 
     /// Records and metrics describe only what the client sent. The hooks see an import as a snapshot, so it
@@ -234,10 +281,12 @@ final class HookEvaluation {
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()
-        if let own = script?.call.request {
+        if hasRunScript, let own = script?.call.request {
             audited.rpc = own.rpc
             audited.ops = own.ops + audited.ops
         }
+        // A procedure may have compared its arguments with the secret.
+        if script?.notes.hasSeenSecret == true, audited.rpc == .call { audited.ops[0].isSecret = true }
         if calledMethod == .importData { audited.rpc = .importData }
         return audited
     }

@@ -9,9 +9,7 @@ import MoonraftStateMachine
 /// applies to revoking, renewing and listing a lease. It also applies to attaching another key, because the owner of the
 /// lease could then not delete it.
 struct RequestLeases {
-    private(set) var count = 0
-    /// All keys, or at least the first and the last of each lease.
-    private(set) var keys: [[UInt8]] = []
+    private var found: [Int64: LeaseKeys] = [:]
     /// Leases that do not exist.
     private var unknown: Set<Int64> = []
     private let method: Method
@@ -20,22 +18,35 @@ struct RequestLeases {
 
     /// The leases that a request uses, without duplicates.
     static func ids(in request: PluginRequest) -> [Int64] {
-        if request.ops.isEmpty { return [request.lease] }
+        if request.ops.isEmpty { return request.usesLeases ? [request.lease] : [] }
         var seen: Set<Int64> = [0]
         return request.ops.filter { $0.kind == .put && seen.insert($0.lease).inserted }.map(\.lease)
     }
 
-    mutating func add(_ lease: Int64, _ found: LeaseKeys?) {
-        guard let found else { return _ = unknown.insert(lease) }
-        count += found.count
-        keys += found.keys
+    mutating func add(_ lease: Int64, _ keys: LeaseKeys?) {
+        if let keys { found[lease] = keys } else { unknown.insert(lease) }
     }
 
-    /// Adds the keys to the request for its hooks. An unknown lease has no keys. If a client revokes an unknown lease,
-    /// the hooks get no key information at all.
-    func attach(to request: inout PluginRequest) {
-        if !unknown.isEmpty && request.rpc == .leaseRevoke { return }
-        request.attach(leaseKeys: keys, count: count)
+    subscript(lease: Int64) -> LeaseKeys? { found[lease] }
+
+    func includes(_ lease: Int64) -> Bool { found[lease] != nil || unknown.contains(lease) }
+
+    /// Adds the keys for which the caller needs permission, for `authz`. An unknown lease has no keys. If a client revokes an
+    /// unknown lease, the hooks get no key information at all.
+    func attachGuardedKeys(to request: inout PluginRequest) {
+        if !unknown.isEmpty && request.endsLease { return }
+        let lists = found.sorted { $0.key < $1.key }.map(\.value.guarded)
+        request.attach(leaseKeys: lists.flatMap(\.keys), count: lists.reduce(0) { $0 + $1.count })
+    }
+
+    /// Replaces these keys by what the other hooks see: the keys that the request deletes, or else only their number.
+    func attachEndingKeys(to request: inout PluginRequest) {
+        request.detachLeaseKeys()
+        if !request.endsLease {
+            request.leaseKeys = found.values.reduce(0) { $0 + $1.attached.count }
+        } else if let keys = found[request.lease]?.attached {
+            request.attach(leaseKeys: keys.keys, count: keys.count)
+        }
     }
 
     /// Rejects the revocation of an unknown lease even if the hooks agree. When the request is applied, the lease may exist and

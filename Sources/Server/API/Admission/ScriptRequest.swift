@@ -1,25 +1,50 @@
+import MoonraftBase
+import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftStateMachine
 
-/// A call of a procedure, or a step of a timer, on its way through admission. Confined to the request's loop.
+/// A call of a procedure, or a step of a timer or a job, on its way through admission. Confined to the request's loop.
 final class ScriptRequest {
     let call: ScriptCall
-    /// For a timer: its state after this step, apart from the cursor that the step returns.
+    /// For a timer or a job: its state after this step, apart from what the step returns and reports.
     private let step: TimerStep?
-    /// What the last evaluation has returned: JSON from a procedure, a cursor from a timer.
+    /// Whether the end of a run is recorded. Release 0.5 would drop that.
+    private let recordsEnd: Bool
+    /// What the last evaluation has returned: JSON from a procedure, otherwise a cursor.
     var result: [UInt8]?
+    var notes = HookNotes()
     /// The revision that it has read; nil if it has read nothing.
     var revision: Int64?
 
-    init(_ call: ScriptCall, step: TimerStep? = nil) {
+    /// - Parameter step: its kind counts only if the run ends.
+    init(_ call: ScriptCall, step: TimerStep? = nil, recordsEnd: Bool = false) {
         self.call = call
         self.step = step
+        self.recordsEnd = recordsEnd
     }
 
-    /// The state of the timer once the entry of the last evaluation is applied.
+    /// Whether the run is ended although the script would go on.
+    var isCutOff: Bool {
+        result != nil && step?.state.steps ?? 0 >= (call.hook == .job ? ScriptCall.maxJobSteps : ScriptCall.maxSteps)
+    }
+
+    /// The state of the timer or job once the entry of the last evaluation is applied.
     var timerStep: TimerStep? {
         guard var step else { return nil }
-        step.state.cursor = step.state.steps < ScriptCall.maxSteps ? result : nil
+        step.state.cursor = isCutOff ? nil : result
+        step.state.job?.findings = notes.findings
+        step.state.job?.findingCount &+= notes.findingCount
+        step.state.job?.isCancelled = isCutOff
+        step.state.job?.failure = isCutOff ? cutOffReason : ""
+        if result != nil {
+            step.kind = .advance
+        } else if recordsEnd {
+            let version = step.state.version
+            step.state.completedAt = timeSince1970().wholeMilliseconds
+            step.state.job?.completedVersion = version
+        }
         return step
     }
+
+    var cutOffReason: String { "its run is ended after \(step?.state.steps ?? 0) steps" }
 }

@@ -259,7 +259,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         self.place = nil
         let txn = ConcurrencyTxn.leave(key: candidate.key, madeAt: place.revision)
         if place.isNew {
-            path.giveUp(txn)
+            path.giveUp(candidate.key, by: txn)
         } else if leavesFoundKey {
             path.carryOut(.txn, .txn, txn, for: client) { _ in }
         }

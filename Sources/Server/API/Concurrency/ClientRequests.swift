@@ -30,7 +30,9 @@ extension RequestPath {
                     request.trail?.completed(status)
                     return
                 }
-                propose(kind, final, for: client, request.user, request.trail, request.activation) { [self] result in
+                propose(
+                    kind, final, for: client, request.user, request.trail, request.activation, shown: Self.asClientsSee
+                ) { [self] result in
                     // The cluster has activated other plugins before this command, which had no effect.
                     if case .failure(RPCStatus(ApplyError.pluginsChanged)) = result {
                         return carryOut(method, kind, message, for: client, then)
@@ -61,54 +63,6 @@ extension RequestPath {
         return keys(left) == keys(right)
     }
 
-    /// Proposes an admitted request. After a conflict `then` is not called, because the admission completes again.
-    func propose(
-        _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient, _ user: SignedInUser?,
-        _ trail: AuditTrail?, _ activation: UInt64, origin: Command.Origin = .client,
-        _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
-    ) {
-        func reject(_ status: RPCStatus) {
-            then(.failure(trail?.shown(status, on: client.call) ?? status))
-            trail?.completed(status)
-        }
-        let waiter = PendingQuery(loopIndex: context.loop.index) { response in
-            switch response {
-            case .applied(let result, let index, let term):
-                if trail?.retriesConflict(result, index: index, term: term, client.call) == true { return }
-                trail?.applied(result)
-                let denial = result.unmet.isEmpty ? nil : trail?.failed(result.unmet, client.call)
-                let status = denial ?? result.error.map { Self.asClientsSee($0) }
-                then(status.map { .failure(trail?.shown($0, on: client.call) ?? $0) } ?? .success(result))
-                trail?.completed(status ?? .ok, revision: result.revision, index: index, term: term)
-            case .rejected(let error): reject(trail?.failed(with: error) ?? RPCStatus(error))
-            default: preconditionFailure("a command got the response \(response)")
-            }
-        }
-        let command = message.withUnsafeBytes {
-            Command.encode(kind: kind, origin: origin, body: $0, caller: user?.caller, activation: activation)
-        }
-        func offer() {
-            if let error = context.offer(trail?.entry(for: command) ?? command, waiter) {
-                reject(RPCStatus(error))
-            }
-        }
-        // Commands without a cost, such as an unlock, are allowed even if there is no space.
-        let cost = cost(kind, message) &+ (trail?.additions?.cost ?? 0)
-        if cost == 0 || context.hasSpace(cost: cost) { return offer() }
-        context.waitForSpace(cost: cost, holding: command.count) { error in
-            guard let error else { return offer() }
-            reject(error == .noSpace ? Self.asClientsSee(.noSpace) : error)
-        }
-    }
-
-    private func cost(_ kind: Command.Kind, _ message: [UInt8]) -> Int64 {
-        switch kind {
-        case .leaseGrant: QuotaCost.lease
-        case .txn: message.withUnsafeBytes { (try? TxnRequestView($0)).map(QuotaCost.txn) ?? 0 }
-        default: 0
-        }
-    }
-
     /// As in etcd, these services return the message of such an error but not its code.
     private static func asClientsSee(_ error: ApplyError) -> RPCStatus {
         error == .permissionDenied || error == .sessionEnded || error == .pluginsChanged
@@ -126,33 +80,6 @@ extension RequestPath {
             $0.id = id
         }
         carryOut(.leaseGrant, .leaseGrant, grant.encoded, for: client) { then($0.map { _ in id }) }
-    }
-
-    // MARK: Keys of candidates
-
-    /// The attempts are one second apart. After the last one, the key stays until its lease ends.
-    private static let maxAttemptsToGiveUp = 10
-
-    /// Deletes a key that a call created for a client that never got the response. Plugins are not asked: the deletion
-    /// follows from a request that they allowed, like a lease expiry. A rejected deletion is retried, because a client
-    /// that is still alive renews the lease, and all later candidates would wait forever.
-    ///
-    /// - Parameter txn: deletes the key only if it is still the one that the call created. So it is idempotent.
-    func giveUp(_ txn: [UInt8], attempts: Int = maxAttemptsToGiveUp) {
-        // The waiter also makes the replica forward the command to the next leader.
-        let waiter = PendingQuery(loopIndex: context.loop.index) { [weak self] response in
-            if case .rejected(let error) = response, error != .stopped { self?.giveUpLater(txn, attempts - 1) }
-        }
-        let command = Command.encode(kind: .txn, origin: .core, body: txn)
-        if !context.node.propose(command, waiter: waiter, context.turns) { giveUpLater(txn, attempts - 1) }
-    }
-
-    private func giveUpLater(_ txn: [UInt8], _ attempts: Int) {
-        guard attempts > 0 else { return }
-        let loop = context.loop
-        let again = LoopContinuation(on: context.loop) { [weak self] (_: Void) in self?.giveUp(txn, attempts: attempts)
-        }
-        loop.eventLoop.scheduleTask(in: .seconds(1)) { loop.batch { again.body(()) } }
     }
 }
 

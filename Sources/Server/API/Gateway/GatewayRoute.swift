@@ -108,7 +108,9 @@ struct GatewayRoute {
         "inspection/history": Self(.history, Moonraftpb_HistoryRequest.self, Moonraftpb_HistoryResponse.self),
         "inspection/usage": Self(.usage, Moonraftpb_UsageRequest.self, Moonraftpb_UsageResponse.self),
         "inspection/audit": Self(.auditSearch, Moonraftpb_AuditRequest.self, Moonraftpb_AuditResponse.self),
-        "inspection/plugins": Self(.memberPlugins, Google_Protobuf_Empty.self, Moonraftpb_PluginsResponse.self),
+        "inspection/plugins": Self(.memberPlugins, Moonraftpb_PluginsRequest.self, Moonraftpb_PluginsResponse.self),
+        "inspection/scan": Self(.scan, Moonraftpb_ScanRequest.self, Moonraftpb_ScanResponse.self),
+        "plugins/run": Self(.pluginRunJob, Moonraftpb_PluginRunJobRequest.self, Moonraftpb_PluginRunJobResponse.self),
         "plugins/list": Self(.pluginList, Moonraftpb_PluginListRequest.self, Moonraftpb_PluginListResponse.self),
         "plugins/piece": Self(
             .pluginGetPiece, Moonraftpb_PluginGetPieceRequest.self, Moonraftpb_PluginGetPieceResponse.self),

@@ -34,12 +34,18 @@ final class DryRunCall {
         }
         if let error = request.context.validationError(method, write) { throw error }
         request.admit(method, write, checks: [.current]) { request, write in
-            let sent = try RequestOps.request(method, .txn, write).ops
-            if sent.contains(where: { $0.kind == .put && $0.key.withUnsafeBytes(ScriptCall.isCall) }) {
-                throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no dry run")
-            }
             var request = request
             request.hasReadIndex = true
+            if method == .put, let put = try? PutRequestView(write), ScriptCall.isCall(put.key) {
+                guard request.path.gate != nil else { throw RPCStatus.noPlugins }
+                return try ScriptCall.message(of: put).withUnsafeBytes { message in
+                    DryRunCall(request, .call, [], ScriptRequest(try ScriptCall(message))).admit(message)
+                }
+            }
+            let sent = try RequestOps.request(method, .txn, write).ops
+            if sent.contains(where: { $0.kind == .put && $0.key.withUnsafeBytes(ScriptCall.isCall) }) {
+                throw RPCStatus.callInTransaction
+            }
             DryRunCall(request, method, sent).admit(write)
         }
     }
@@ -57,11 +63,12 @@ final class DryRunCall {
         return found
     }
 
-    private init(_ request: Request, _ method: Method, _ sent: [PluginOp]) {
+    private init(_ request: Request, _ method: Method, _ sent: [PluginOp], _ script: ScriptRequest? = nil) {
         self.request = request
         self.method = method
         self.sent = sent
         admission = Admission(request, method, Self.checks)
+        admission.script = script
     }
 
     private func admit(_ message: UnsafeRawBufferPointer) {
@@ -88,8 +95,7 @@ final class DryRunCall {
             switch response {
             case .dryRun(let result?): checked(result)
             case .dryRun(nil):
-                request.reject(
-                    RPCStatus(.unavailable, "moonraft: this member installs a snapshot", reason: .memberNotServing))
+                request.reject(.installingSnapshot)
             case .rejected(let error): request.reject(RPCStatus(error))
             default: request.reject(.unexpected(response))
             }
@@ -100,7 +106,9 @@ final class DryRunCall {
 
     private func entry(_ message: UnsafeRawBufferPointer) -> [UInt8] {
         let kind: Command.Kind = method == .put ? .put : method == .deleteRange ? .deleteRange : .txn
-        let command = Command.encode(kind: kind, body: message, caller: request.caller, activation: request.activation)
+        let command = (admission.script?.call.command ?? message.array).withUnsafeBytes {
+            Command.encode(kind: kind, body: $0, caller: request.caller, activation: request.activation)
+        }
         return Command.entry(
             command, requirements: evaluation?.dryRun?.requirements?.encoded, additions: evaluation?.draft?.encoded)
     }
@@ -146,12 +154,14 @@ final class DryRunCall {
         response.code = Int32(status.code.rawValue)
         response.message = status.message
         if let records = evaluation?.dryRun?.records, request.isFromAdministrator {
+            if status.code == .ok { response.result = String(decoding: admission.script?.result ?? [], as: UTF8.self) }
             response.decisions = (records + later).map { record in
                 .with {
                     $0.plugin = record.pluginID
                     $0.hook = record.hook.name
                     $0.verdict = record.verdict.name
                     $0.text = record.detail?.text ?? ""
+                    $0.traceback = record.detail?.traceback ?? []
                 }
             }
         }
@@ -174,4 +184,9 @@ extension Request {
         chain.beginRequest()
         return chain.authorize(range, identity).isAllowed && chain.validate(range, identity).isAllowed
     }
+}
+
+extension RPCStatus {
+    static let installingSnapshot = RPCStatus(
+        .unavailable, "moonraft: this member installs a snapshot", reason: .memberNotServing)
 }

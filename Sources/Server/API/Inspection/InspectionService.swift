@@ -9,7 +9,7 @@ import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf
 
-/// The Inspection service of one event loop, except for ``DryRunCall``.
+/// The Inspection service of one event loop, except for ``DryRunCall`` and ``ScanCall``.
 final class InspectionService {
     /// Usage requests of this loop that wait for the range thread or run on it.
     static let maxMeasurements = 4
@@ -157,13 +157,15 @@ final class InspectionService {
     }
 
     func plugins(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let empty: Google_Protobuf_Empty = try decodeMessage(message)
-        ClusterReport.collect(.with { $0.plugins = empty }, context, reporter) { [context] report in
+        guard message.count <= Self.maxQueryBytes else { throw RPCStatus.requestTooLarge }
+        let wanted: Moonraftpb_PluginsRequest = try decodeMessage(message)
+        ClusterReport.collect(.with { $0.plugins = wanted }, context, reporter) { [context] report in
             var response = Moonraftpb_PluginsResponse()
             response.header = context.generatedHeader()
-            for (name, member) in report.members where member.problem.isEmpty {
+            for (name, member) in report.members where member.problem.isEmpty && !wanted.failures {
                 response.plugins[name] = member.plugins
             }
+            response.failures = report.members.flatMap(\.report.failures).sorted { $0.time < $1.time }
             response.problems = report.problems
             request.respond(response.encoded)
         }

@@ -30,6 +30,9 @@ final class MemberReporter: Sendable {
         let report: EventLoopFuture<Moonraftpb_MemberReport> =
             switch (try? Moonraftpb_MemberQuery(serializedBytes: query))?.query {
             case .audit(let request): search(request, on: loop)
+            case .plugins(let request) where request.failures:
+                loop.makeSucceededFuture(
+                    .with { $0.failures = policy?.failures.latest(of: AuditQuery.id(in: request.requestID)) ?? [] })
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }

@@ -101,6 +101,18 @@ final class LoopContext {
         return node.propose(entry, waiter: waiter, turns) ? nil : .tooManyRequests
     }
 
+    /// Proposes a command whose result has no content. `done` gets nil once it is applied, or why it has failed.
+    func propose(_ entry: [UInt8], then done: @escaping (RPCStatus?) -> Void) {
+        let waiter = PendingQuery(loopIndex: loop.index) { response in
+            switch response {
+            case .applied(let result, _, _): done(result.error.map(RPCStatus.init))
+            case .rejected(let error): done(RPCStatus(error))
+            default: preconditionFailure("a command got the response \(response)")
+            }
+        }
+        if let error = offer(entry, waiter) { done(RPCStatus(error)) }
+    }
+
     // MARK: Reads
 
     /// Whether a read can be served at once, without asking the leader.
@@ -131,6 +143,18 @@ final class LoopContext {
             timer.cancel()
             pending.take()?(error)
         }
+    }
+
+    /// The keys of a lease on this member. The result is nil if the lease does not exist.
+    func keys(ofLease id: Int64, atMost limit: Int, _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void) {
+        let query = PendingQuery(loopIndex: loop.index) { response in
+            switch response {
+            case .leaseKeys(let keys): body(.success(keys))
+            case .rejected(let error): body(.failure(RPCStatus(error)))
+            default: preconditionFailure("a query for the keys of a lease got \(response)")
+            }
+        }
+        if !node.leaseKeys(id, atMost: limit, query, turns) { body(.failure(.tooManyRequests)) }
     }
 
     /// The maximum number of bytes of waiting messages on one event loop. Further requests are rejected.

@@ -22,11 +22,12 @@ enum Method: Int, CaseIterable {
     case healthCheck, healthWatch
     case lock, unlock
     case campaign, proclaim, leader, observe, resign
-    case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece, pluginStatus, pluginReload
+    case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece, pluginStatus, pluginReload,
+        pluginRunJob
     case importData
     case consoleFigures, consoleActivity, consoleViewer
     case call
-    case dryRun, history, usage, auditSearch, memberPlugins
+    case dryRun, history, usage, auditSearch, memberPlugins, scan
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -47,11 +48,11 @@ enum Method: Int, CaseIterable {
         case .lock, .unlock: "v3lockpb.Lock"
         case .campaign, .proclaim, .leader, .observe, .resign: "v3electionpb.Election"
         case .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
-            .pluginReload:
+            .pluginReload, .pluginRunJob:
             "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
-        case .dryRun, .history, .usage, .auditSearch, .memberPlugins: "moonraftpb.Inspection"
+        case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan: "moonraftpb.Inspection"
         case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
@@ -117,6 +118,8 @@ enum Method: Int, CaseIterable {
         case .pluginGetPiece: "GetPiece"
         case .pluginStatus: "Status"
         case .pluginReload: "Reload"
+        case .pluginRunJob: "RunJob"
+        case .scan: "Scan"
         case .importData: "Import"
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
@@ -148,7 +151,7 @@ enum Method: Int, CaseIterable {
 
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
-        service == Method.pluginList.service || self == .auditSearch || self == .memberPlugins
+        service == Method.pluginList.service || self == .auditSearch || self == .memberPlugins || self == .scan
     }
 
     /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.

@@ -1,5 +1,7 @@
 import MoonraftKVCodec
 import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftWire
 
 extension ScriptCall {
     /// Decodes moonraftpb.CallRequest {1 name, 2 arguments}.
@@ -24,4 +26,33 @@ extension ScriptCall {
     static func isCall(_ key: UnsafeRawBufferPointer) -> Bool {
         key.first == UInt8(ascii: "m") && key.starts(with: keyPrefix)
     }
+}
+
+extension ScriptCall {
+    /// The CallRequest for a put of the key of a call.
+    static func message(of put: PutRequestView) throws(RPCStatus) -> [UInt8] {
+        guard put.lease == 0, !put.ignoreLease, !put.ignoreValue else {
+            throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no lease and ignores nothing")
+        }
+        return ByteWriter.encode {
+            $0.data(1, Array(put.key.dropFirst(keyPrefix.count)))
+            $0.data(2, put.value)
+        }
+    }
+
+    /// A transaction that does nothing itself. Its other branch needs the permissions of the call, so apply checks these
+    /// again if roles have changed.
+    var command: [UInt8] {
+        let delete = Etcdserverpb_DeleteRangeRequest.with {
+            $0.key = .init(key)
+            $0.prevKv = true
+        }
+        return Etcdserverpb_TxnRequest.with { $0.failure = [.with { $0.requestDeleteRange = delete }] }.encoded
+    }
+}
+
+extension RPCStatus {
+    static let noPlugins = RPCStatus(.notFound, "moonraft: this member runs no plugins")
+    static let callInTransaction = RPCStatus(
+        .invalidArgument, "moonraft: a procedure is called with a put, not in a transaction")
 }

@@ -132,7 +132,9 @@ extension Command.Kind {
         case .roleDelete: "AuthRoleDelete"
         case .roleGrantPermission: "AuthRoleGrantPermission"
         case .roleRevokePermission: "AuthRoleRevokePermission"
-        case .memberURLs, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData: nil
+        case .memberURLs, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .pluginLogin,
+            .importData:
+            nil
         }
     }
 }

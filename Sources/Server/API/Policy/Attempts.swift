@@ -25,10 +25,13 @@ final class Attempts {
     /// The plugin whose reads are the reason to wait.
     var reader = ""
 
-    init(_ call: ServerCall) {
-        deadline =
-            call.deadline.map { $0 - min(Self.maxMargin, .nanoseconds(($0 - call.arrivedAt).nanoseconds / 10)) }
-            ?? .now() + Self.defaultTimeout
+    init(until deadline: NIODeadline) { self.deadline = deadline }
+
+    convenience init(_ call: ServerCall) {
+        let deadline = call.deadline.map {
+            $0 - min(Self.maxMargin, .nanoseconds(($0 - call.arrivedAt).nanoseconds / 10))
+        }
+        self.init(until: deadline ?? .now() + Self.defaultTimeout)
     }
 
     /// How long the other members wait for its next entry if this one loses. Each loss doubles the time.
@@ -63,11 +66,13 @@ final class ProposedAdditions {
     let plugin: String
     /// The id of the plugin that made each tracked read.
     private let readers: [String]
+    private let set: PluginSet
     private var ticket: (queue: ConflictQueue, ticket: PendingWrites.Ticket, since: NIODeadline)?
     /// Set if the entry has tracked reads. `again` starts the next evaluation.
     var retry: (attempts: Attempts, again: () -> Void)?
 
-    init(_ additions: Additions, plugin: String, readers: [String]) {
+    init(_ additions: Additions, plugin: String, readers: [String], of set: PluginSet) {
+        self.set = set
         encoded = additions.encoded
         cost = QuotaCost.additions(additions)
         self.plugin = plugin
@@ -86,9 +91,16 @@ final class ProposedAdditions {
     }
 
     /// Records a conflict, and returns what evaluates the request again.
-    func lost(_ result: ApplyResult, at index: UInt64) -> (status: RPCStatus, again: () -> Void)? {
+    ///
+    /// - Parameter script: counts the conflict if the request runs a procedure, timer or job.
+    func lost(_ result: ApplyResult, at index: UInt64, _ script: ScriptStatistics?) -> (
+        status: RPCStatus, again: () -> Void
+    )? {
         guard let retry, let read = result.unmet.first, readers.indices.contains(read) else { return nil }
         retry.attempts.lost(at: index, readBy: readers[read])
+        for case .contention(let contention) in result.scriptEffects {
+            (script ?? set[readers[read]]?.shared.hookConflicts)?.noteConflict(at: contention.changedKey)
+        }
         let text = "moonraft: keys have changed since plugin \(readers[read]) read them; the request is evaluated again"
         return (RPCStatus(.aborted, text), retry.again)
     }

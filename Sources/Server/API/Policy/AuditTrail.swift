@@ -26,9 +26,11 @@ final class AuditTrail {
     let additions: ProposedAdditions?
     /// The fields of the response after its header, if they do not come from the command. A procedure has these.
     var response: [UInt8]?
+    /// Counts the outcome of the request's procedure, timer or job.
+    var statistics: ScriptStatistics?
     /// Whether a plugin wants the completed record.
     private let isWanted: Bool
-    /// Whether a plugin gets any record of the request.
+    /// Whether the id of the request leads anywhere: to a plugin's record, or to the error of a script.
     private let isRecorded: Bool
     private let fate: Disposition
 
@@ -57,7 +59,8 @@ final class AuditTrail {
     ///
     /// - Returns: whether it has had one.
     func retriesConflict(_ result: ApplyResult, index: UInt64, term: UInt64, _ call: ServerCall) -> Bool {
-        guard result.error == .conflict, let (status, again) = additions?.lost(result, at: index) else { return false }
+        guard result.error == .conflict, let (status, again) = additions?.lost(result, at: index, statistics.take())
+        else { return false }
         completed(status, revision: result.revision, index: index, term: term)
         call.dropTrailers()
         again()
@@ -99,6 +102,7 @@ final class AuditTrail {
     /// Records the result of the request after its response was sent. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
         additions?.finish(isApplied: status.code == .ok)
+        if let statistics, let outcome = outcome(status) { statistics.note(outcome, now: timeSince1970().inSeconds) }
         if !isWanted && fate != .summed { return }
         let now = Instant.now
         record.stage = .completed
@@ -116,6 +120,15 @@ final class AuditTrail {
         if isLimited { record.isOfUnauthenticatedClient = true }
         if fate == .summed || (isLimited && !outbox.node.admitsUnauthenticated()) { return outbox.sum(record) }
         outbox.add(record)
+    }
+
+    /// Nil if the script runs again, here or on another member.
+    private func outcome(_ status: RPCStatus) -> ScriptStatistics.Outcome? {
+        if status.code == .ok { return .success }
+        if status.reason == .pluginsChanged || status.reason == .timerStepTaken { return nil }
+        let isDecision =
+            status.isDenial && status.code != .aborted && !record.decisions.contains { $0.verdict == .error }
+        return isDecision && record.request.rpc == .call ? .rejection : .failure
     }
 }
 

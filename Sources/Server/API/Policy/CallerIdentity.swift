@@ -7,7 +7,7 @@ import MoonraftRPC
 enum CallerIdentity {
     case known(PluginIdentity)
     case rejected(RPCStatus)
-    /// The hook that checks the token reads the store, so the request must first wait for a read index.
+    /// The request must first wait for a read index: the hook reads the store, or this member may not know the login yet.
     case unread(PendingToken)
 }
 

@@ -8,6 +8,7 @@ import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftStateMachine
 import NIOCore
 
 /// The pending writes and the waiting requests of one event loop. Confined to that loop.
@@ -17,6 +18,14 @@ final class ConflictQueue {
         /// Ranges that must have no pending write. Empty if the request can read through pending writes.
         var settled: [KeyInterval] = []
         var writes: [KeyInterval] = []
+        /// Whether no script has read anything for the request. It then waits only for reservations that hold back all writes.
+        var isPlain = false
+
+        /// What the operations write: their keys, and the leases to which they attach keys.
+        static func writes(of ops: [PluginOp]) -> [KeyInterval] {
+            ops.filter(\.isWrite).map(\.interval)
+                + Set(ops.lazy.filter { $0.kind == .put && $0.lease != 0 }.map(\.lease)).map(KeyInterval.init(lease:))
+        }
     }
 
     private struct Waiter {
@@ -54,9 +63,14 @@ final class ConflictQueue {
     func blocks(_ footprint: Footprint, seniority: UInt64) -> Bool {
         reservationsEnd = nil
         if footprint.settled.contains(where: pending.touches) { return true }
-        if barriers.contains(where: { footprint.writes.contains(where: $0.overlaps) }) { return true }
+        if !footprint.isPlain, barriers.contains(where: { footprint.writes.contains(where: $0.overlaps) }) {
+            return true
+        }
         reservationsEnd = context.status.reservations
-            .blockedUntil(footprint.writes, by: proposer, seniority: seniority, wakeUp: wakeUp)
+            .blockedUntil(
+                footprint.writes, by: footprint.isPlain ? ReservationTable.plainWriter : proposer, seniority: seniority,
+                for: proposer, wakeUp: wakeUp
+            )
             .map { NIODeadline($0) }
         return reservationsEnd != nil
     }
@@ -114,5 +128,16 @@ final class ConflictQueue {
                 waiter.resume(true)
             }
         }
+    }
+}
+
+extension ConflictQueue.Footprint {
+    /// The footprint of a command for which no script has read anything; nil if it is no put, delete or transaction.
+    init?(plain command: [UInt8], added: ArraySlice<PluginOp>) {
+        let methods: [Command.Kind: Method] = [.put: .put, .deleteRange: .deleteRange, .txn: .txn]
+        guard let method = Command.kind(of: command).flatMap({ methods[$0] }),
+            let request = Command.body(of: command).withUnsafeBytes({ try? RequestOps.request(method, .txn, $0) })
+        else { return nil }
+        self.init(writes: Self.writes(of: request.ops + added), isPlain: true)
     }
 }

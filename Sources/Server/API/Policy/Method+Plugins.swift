@@ -49,7 +49,7 @@ extension Method {
         case .call: .call
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins:
+            .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan:
             nil
         }
     }
@@ -68,6 +68,8 @@ extension Method {
         case .pluginActivate: .pluginActivate
         case .pluginList, .pluginStatus, .memberPlugins: .pluginList
         case .pluginReload: .pluginReload
+        case .pluginRunJob: .pluginRun
+        case .scan: .pluginScan
         case .pluginGetPiece: .pluginDownload
         case .importData: .importData
         default: pluginKind

@@ -14,6 +14,8 @@ extension PolicyGate {
         let rejection: RPCStatus?
         let requirements: RequestRequirements?
         let additions: ProposedAdditions?
+        /// Counts the outcome of a procedure, timer or job.
+        let statistics: ScriptStatistics?
         /// When the hooks started; nil if no script ran.
         let startedAt: Instant?
     }
@@ -21,20 +23,25 @@ extension PolicyGate {
     /// Creates the audit records of a decision.
     ///
     /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
-    ///   nil if no plugin wants it. A request with requirements or additions always has a trail.
+    ///   nil if no plugin wants it. A request with requirements, additions or a script always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
         let request = decided.request
         let identity = decided.identity
         let rejection = decided.rejection
         if request.rpc != .dryRun { engine.decisions.note(decided.records, request, identity) }
-        let needs = plugins.set.auditNeeds(request, identity)
-        let isRecorded = needs != (.none, .none)
-        let changesEntry = decided.requirements != nil || decided.additions != nil
-        guard isRecorded || changesEntry else { return (nil, nil) }
+        // If no script has added anything, the member has only done what it does without plugins.
+        let isIdle = request.isForced && request.added.isEmpty
+        let needs = isIdle ? (decided: .none, completed: .none) : plugins.set.auditNeeds(request, identity)
+        let hasFailed = decided.records.contains { $0.verdict == .error }
+        // The id of a request also leads to the errors of its scripts.
+        let isRecorded = needs != (.none, .none) || hasFailed
+        let needsTrail = decided.requirements != nil || decided.additions != nil || decided.statistics != nil
+        guard isRecorded || needsTrail else { return (nil, nil) }
 
         let now = Instant.now
         var record = newRecord(request, identity)
         record.decisions = decided.records
+        if hasFailed { engine.failures.note(record, id: outbox.memberPrefix + record.id) }
         if let startedAt = decided.startedAt { record.hooksMicroseconds = (now - startedAt).wholeMicroseconds }
         if let rejection {
             record.isAllowed = false
@@ -51,10 +58,11 @@ extension PolicyGate {
         }
         var trail: AuditTrail?
         // A rejection shows its id even if no plugin wants the result.
-        if needs.completed != .none || changesEntry || rejection != nil {
+        if needs.completed != .none || needsTrail || rejection != nil {
             trail = AuditTrail(
                 outbox, record, admittedAt: now, decided.requirements, decided.additions,
                 isWanted: needs.completed != .none, isRecorded: isRecorded)
+            trail?.statistics = decided.statistics
         }
         if needs.decided == .none { return (nil, trail) }
         record.microseconds = timeSince1970().wholeMicroseconds
@@ -64,7 +72,9 @@ extension PolicyGate {
     }
 
     private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity) -> AuditRecord {
-        AuditRecord(
+        var request = request
+        plugins.set.markSecrets(in: &request)
+        return AuditRecord(
             stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
             memberID: context.node.memberID, request: request, identity: identity)
     }

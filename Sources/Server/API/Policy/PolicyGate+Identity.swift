@@ -4,22 +4,24 @@ import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftStateMachine
 
 extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {
         if !plugins.set.hasAuthn || call.metadata.isEmpty { return .known(anonymous(call)) }
         guard let token = Self.token(call) else { return .known(anonymous(call)) }
-        if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return .known(known) }
+        if let known = lastIdentity(call, token) { return .known(known) }
         var request = AuthnRequest(.token(token))
         request.peer = "\(call.peer)"
         request.metadata = call.metadata.strings.filter {
             $0.name != "token" && $0.name != "authorization" && !$0.name.hasPrefix(":")
         }
-        plugins.beginRequest(hasReadIndex: context.isReadable(serializable: false))
-        switch plugins.authenticate(request) {
+        let (outcome, isLogin) = authenticate(request, hasReadIndex: context.isReadable(serializable: false))
+        switch outcome {
         case .identity(let identity):
             if plugins.identityHolds > 0 {
-                call.connectionState = KnownToken(token, identity, until: plugins.identityHolds, generation)
+                call.connectionState = KnownToken(
+                    token, identity, until: plugins.identityHolds, generation, isLogin: isLogin)
             }
             return .known(identity)
         case .pass, .deny, .needsWorker: return .rejected(.invalidToken)
@@ -27,15 +29,31 @@ extension PolicyGate {
         }
     }
 
-    /// The identity of a client; nil if a plugin must read the store and needs a read index first.
+    /// Asks the plugins about a token, or about the login for which a member has issued it.
+    private func authenticate(_ request: AuthnRequest, hasReadIndex: Bool) -> (AuthnOutcome, isLogin: Bool) {
+        var request = request
+        var isLogin = false
+        if case .token(let token) = request.credential, SimpleToken.matches(token) {
+            if let login = context.node.logins.login(of: token) {
+                request.credential = .login(login)
+                isLogin = true
+            } else if !hasReadIndex {
+                // Another member may have issued it a moment ago.
+                return (.needsReadIndex, false)
+            }
+        }
+        plugins.beginRequest(hasReadIndex: hasReadIndex)
+        return (plugins.authenticate(request), isLogin)
+    }
+
+    /// The identity of a client; nil if that needs a read index first.
     func resolve(_ caller: CallerIdentity, hasReadIndex: Bool) -> Result<PluginIdentity, RPCStatus>? {
         switch caller {
         case .known(let identity): return .success(identity)
         case .rejected(let status): return .failure(status)
         case .unread(let token):
             if token.identity == nil && hasReadIndex {
-                plugins.beginRequest()
-                if case .identity(let identity) = plugins.authenticate(token.request) {
+                if case .identity(let identity) = authenticate(token.request, hasReadIndex: true).0 {
                     token.identity = .success(identity)
                 } else {
                     token.identity = .failure(.invalidToken)
@@ -98,8 +116,9 @@ extension PolicyGate {
             return PluginIdentity(user: "root", peer: "\(call.peer)", source: .core)
         }
         guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
-        if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return known }
-        return (asksPlugins ? try? resolve(identity(call), hasReadIndex: true)?.get() : nil) ?? anonymous(call)
+        if let known = lastIdentity(call, token) { return known }
+        let isKnown = asksPlugins || context.node.logins.login(of: token) != nil
+        return (isKnown ? try? resolve(identity(call), hasReadIndex: true)?.get() : nil) ?? anonymous(call)
     }
 
     /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
@@ -107,7 +126,8 @@ extension PolicyGate {
         guard let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
             known.until > timeSince1970().inSeconds
         else { return nil }
-        return known.identity
+        // Each use of a login restarts its lifetime.
+        return known.isLogin && context.node.logins.login(of: token) == nil ? nil : known.identity
     }
 
     /// Whether any plugin checks credentials.
@@ -125,19 +145,14 @@ extension PolicyGate {
             .password(user: user, password: Array(password.utf8)))
         request.peer = "\(call.peer)"
         let engine = engine
-        let revision = context.node.store.currentRevision
         let loop = context.loop
-        let generation = engine.holder.generation
-        let back = LoopContinuation(on: context.loop) { (outcome: AuthnOutcome) in
-            // Ignore the decision of a plugin set that has been replaced in the meantime.
-            guard case .identity(let identity) = outcome,
-                engine.holder.generation == generation
-            else {
+        let back = LoopContinuation(on: context.loop) { [self] (outcome: AuthnOutcome) in
+            guard case .identity(let identity) = outcome, let login = identity.login else {
                 if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
                 // Return the same error for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }
-            done(.success(engine.tokens.issue(identity, revision: revision)))
+            issueToken(for: login, done)
         }
         let dropped = LoopContinuation(on: context.loop) { (_: Void) in done(.failure(.tooManyRequests)) }
         let ask = { [request] (problem: RPCStatus?) in
@@ -151,6 +166,20 @@ extension PolicyGate {
         guard plugins.set.authnReadsStore && !context.isReadable(serializable: false) else { return ask(nil) }
         context.whenReadIndexIsApplied { ask($0.map(RPCStatus.init)) }
     }
+
+    /// All members learn the token from the log. If the plugins have been replaced since they checked the password, the first
+    /// use of the token finds that out.
+    private func issueToken(for accepted: PluginLogin, _ done: @escaping (Result<String, RPCStatus>) -> Void) {
+        var login = accepted
+        login.token = SimpleToken.make(context.status.commitIndex.load(ordering: .relaxed))
+        guard context.status.featureLevel >= .version06 else {
+            context.node.logins.add(login)
+            return done(.success(login.token))
+        }
+        context.propose(Command.pluginLogin(login)) { [token = login.token] failure in
+            done(failure.map(Result.failure) ?? .success(token))
+        }
+    }
 }
 
 /// The last token of a connection that a plugin has accepted. Most clients use one token for all their requests.
@@ -161,8 +190,11 @@ private final class KnownToken {
     let until: Double
     /// The generation of the plugins that accepted the token.
     let generation: UInt64
+    /// Whether a member has issued it.
+    let isLogin: Bool
 
-    init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, _ generation: UInt64) {
+    init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, _ generation: UInt64, isLogin: Bool) {
+        self.isLogin = isLogin
         self.token = token
         self.identity = identity
         self.until = until

@@ -44,6 +44,14 @@ final class PolicyGate {
 
     var secrets: SecretPrefixes { plugins.set.environment.secrets }
 
+    /// The lease that a key has on this member; 0 if it has none, or does not exist.
+    func lease(of key: [UInt8]) -> Int64 {
+        key.isEmpty ? 0 : view.range(key, [], limit: 1, maxBytes: .max, keysOnly: true).keys.first?.lease ?? 0
+    }
+
+    /// The store as hooks read it.
+    var store: any PluginStoreView { view }
+
     // MARK: Selection
 
     /// Whether this member has yet to load the cluster's active plugin set.
@@ -102,9 +110,6 @@ final class PolicyGate {
         if isOutdated { return "this member has not loaded the plugins of the cluster" }
         return engine.auditProblem.map { "audit records cannot be written: \($0)" } ?? engine.thread.criticalProblem
     }
-
-    /// What plugins in mode `warn` would have rejected recently, one line each.
-    var recentWarnings: [String] { engine.holder.current.recentWarnings }
 
     /// A stall that rejects no request, and the state of the change feeds; one line each.
     var statusLines: String {

@@ -6,6 +6,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import NIOCore
 
 /// A client's request.
 ///
@@ -120,6 +121,29 @@ struct Request {
     }
 
     private func propose(evaluated command: [UInt8], cost: Int64, showsRevision: Bool, requester: String?) {
+        guard context.status.reservations.holdsAllWrites, trail?.additions?.retry == nil,
+            let queue = path.gate?.conflicts,
+            let footprint = ConflictQueue.Footprint(plain: command, added: trail?.record.request.added ?? []),
+            queue.blocks(footprint, seniority: .max)
+        else { return proposeWhenThereIsSpace(command, cost, showsRevision, requester) }
+        // A script has lost against such writes twice. Only the reservations that exist now hold this one back.
+        let seniority = context.status.appliedIndex.load(ordering: .relaxed) &+ 1
+        command.withUnsafeBytes { bytes in
+            context.hold(bytes) { resume in
+                queue.wait(footprint, seniority: seniority, until: .now() + Self.maxReservationWait) { _ in resume(nil)
+                }
+            } then: { failure, _ in
+                if let failure { return reject(failure) }
+                call.isOpen ? proposeWhenThereIsSpace(command, cost, showsRevision, requester) : reject(call.status)
+            }
+        }
+    }
+
+    /// Reservations are advice, so a write goes ahead after this time.
+    private static let maxReservationWait = TimeAmount.milliseconds(500)
+
+    private func proposeWhenThereIsSpace(_ command: [UInt8], _ cost: Int64, _ showsRevision: Bool, _ requester: String?)
+    {
         let cost = cost &+ (trail?.additions?.cost ?? 0)
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, requester) }
         context.waitForSpace(cost: cost, holding: command.count) { error in

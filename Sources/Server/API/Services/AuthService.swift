@@ -110,7 +110,7 @@ final class AuthService {
             }
             return respond(request, token)
         }
-        let token = TokenTable.newToken(context.node.status.commitIndex.load(ordering: .relaxed))
+        let token = SimpleToken.make(context.node.status.commitIndex.load(ordering: .relaxed))
         let waiter = PendingQuery(loopIndex: context.loop.index) { [self] response in
             switch response {
             case .applied(let result, _, _) where result.error == .authRevisionOld && attempts > 1:

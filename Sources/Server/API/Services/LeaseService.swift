@@ -24,8 +24,6 @@ final class LeaseService {
         }
     }
 
-    /// Plugins check which keys the revocation deletes. They do not see a key that is attached to the lease after their
-    /// check. This is acceptable, because the client that attached it could delete the other keys of the lease anyway.
     func revoke(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (id, _) = try LeaseNumbers.decode(message)
         request.admit(.leaseRevoke, message) { request, _ in
@@ -38,22 +36,38 @@ final class LeaseService {
         request.admit(.leaseTimeToLive, message) { [context] request, _ in
             request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0, context.turns) }) { response in
                 guard case .leaseTimeToLive(let lease) = response else { throw RPCStatus.unexpected(response) }
-                let keys = lease?.keys ?? []
-                // The user's current state, after the query to the leader.
-                let access = request.path.access
-                let user = request.user.flatMap { access.user($0.caller) }
-                if request.user != nil, access.isAuthEnabled, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {
-                    request.reportRejection()
-                    throw RPCStatus.permissionDenied
+                Self.readable(lease?.keys ?? [], of: id, request) { keys in
+                    var body = ByteWriter(capacity: 64)
+                    body.int64(2, id)
+                    // As in etcd, an unknown lease has TTL −1 and is not an error.
+                    body.int64(3, lease?.remainingSeconds ?? -1)
+                    body.int64(4, lease?.grantedTTLSeconds ?? 0)
+                    for key in keys { body.message(5, key) }
+                    request.respond(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
                 }
-                var body = ByteWriter(capacity: 64)
-                body.int64(2, id)
-                // As in etcd, an unknown lease has TTL −1 and is not an error.
-                body.int64(3, lease?.remainingSeconds ?? -1)
-                body.int64(4, lease?.grantedTTLSeconds ?? 0)
-                for key in keys { body.message(5, key) }
-                request.respond(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
             }
+        }
+    }
+
+    /// Calls `body` with the keys of a lease that the user may see, or rejects the request. As in etcd, the user must be
+    /// allowed to read all of them. Only those that scripts have attached are left out instead.
+    private static func readable(
+        _ keys: [[UInt8]], of id: Int64, _ request: Request, _ body: @escaping ([[UInt8]]) -> Void
+    ) {
+        let access = request.path.access
+        guard let caller = request.caller, access.isAuthEnabled else { return body(keys) }
+        // The user's current state, after the query to the leader.
+        let user = access.user(caller)
+        let readable = keys.filter { user?.mayRead($0, []) == true }
+        if readable.count == keys.count { return body(keys) }
+        request.context.keys(ofLease: id, atMost: .max) { result in
+            guard let local = try? result.get(),
+                Set(keys).subtracting(readable).isSubset(of: Set(local.attached.keys).subtracting(local.guarded.keys))
+            else {
+                request.reportRejection()
+                return request.reject(.permissionDenied)
+            }
+            body(readable)
         }
     }
 

@@ -27,12 +27,7 @@ final class MaintenanceService {
         request.admit(.status, message) { [self] request, _ in
             request.ask({ context.node.alarms($0, context.turns) }) { [self] response in
                 guard case .alarms(let alarms) = response else { throw RPCStatus.unexpected(response) }
-                var status = statusResponse(alarms)
-                // etcdctl does not show the warning of a request, but it shows these lines. They can name keys.
-                if request.user != nil || !request.path.access.isAuthEnabled {
-                    status.errors += gate?.recentWarnings ?? []
-                }
-                request.respond(status.encoded)
+                request.respond(statusResponse(alarms).encoded)
             }
         }
     }

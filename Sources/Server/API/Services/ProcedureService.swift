@@ -21,16 +21,9 @@ enum ProcedureService {
 
     /// - Parameter put: its key must be that of a call.
     static func call(_ request: Request, _ put: PutRequestView, _ message: UnsafeRawBufferPointer) throws {
-        guard put.lease == 0, !put.ignoreLease, !put.ignoreValue else {
-            throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no lease and ignores nothing")
-        }
         let key = put.key.array
         let wantsResult = put.prevKV
-        let call = ByteWriter.encode {
-            $0.data(1, Array(key[ScriptCall.keyPrefix.count...]))
-            $0.data(2, put.value)
-        }
-        try call.withUnsafeBytes {
+        try ScriptCall.message(of: put).withUnsafeBytes {
             try run(request, $0, original: message) { result in
                 guard wantsResult else { return [] }
                 var response = Etcdserverpb_PutResponse()
@@ -48,8 +41,7 @@ enum ProcedureService {
             for operation in operations {
                 if case .txn(let nested) = operation { try rejectCalls(in: nested) }
                 if case .put(let put) = operation, ScriptCall.isCall(put.key) {
-                    throw RPCStatus(
-                        .invalidArgument, "moonraft: a procedure is called with a put, not in a transaction")
+                    throw .callInTransaction
                 }
             }
         }
@@ -66,7 +58,7 @@ enum ProcedureService {
         response: @escaping ([UInt8]) -> [UInt8]
     ) throws {
         let script = ScriptRequest(try ScriptCall(message))
-        guard request.path.gate != nil else { throw RPCStatus(.notFound, "moonraft: this member runs no plugins") }
+        guard request.path.gate != nil else { throw RPCStatus.noPlugins }
         var request = request
         request.original = original.array
         let admission = Admission(request, .call, checks)
@@ -80,17 +72,8 @@ enum ProcedureService {
                 return request.respond(revision: revision, term: request.context.term, body: body)
             }
             trail.response = body
-            command(script.call).withUnsafeBytes { request.propose(.txn, $0) }
+            script.call.command.withUnsafeBytes { request.propose(.txn, $0) }
         }
     }
 
-    /// A transaction that does nothing itself. Its other branch needs the permissions of the call, so apply checks these
-    /// again if roles have changed.
-    private static func command(_ call: ScriptCall) -> [UInt8] {
-        let delete = Etcdserverpb_DeleteRangeRequest.with {
-            $0.key = .init(call.key)
-            $0.prevKv = true
-        }
-        return Etcdserverpb_TxnRequest.with { $0.failure = [.with { $0.requestDeleteRange = delete }] }.encoded
-    }
 }

@@ -1,4 +1,4 @@
-// Runs the timers of plugins while this member is the leader. The schedule is replicated state, and each step advances
+// Runs the timers and jobs of plugins while this member is the leader. The schedule is replicated state, and each step advances
 // it in the entry that has its writes (StateMachine/Additions/TimerState.swift). So nothing here needs to survive a
 // change of leader.
 
@@ -9,22 +9,19 @@ import MoonraftRPC
 import MoonraftStateMachine
 import NIOCore
 
-/// The timers of a member. Confined to its first event loop.
+/// The timers and jobs of a member. Confined to its first event loop.
 final class TimerService {
-    /// How soon it notices a new leader or new plugins.
+    /// How soon it notices that this member leads, or that an operator has begun a job.
     private static let maxSleep = TimeAmount.seconds(1)
     /// The pauses after failed steps.
     private static let pauses = Backoff(first: .seconds(1), max: .seconds(60))
-    private static let checks: [AdmissionCheck] = [
-        .plugins, .identity, .script, .admitMutate, .admitValidate, .conflicts, .audit,
-    ]
-
     private let path: RequestPath
     private let gate: PolicyGate
     private var context: LoopContext { path.context }
-    /// The timers with a step in progress, by name.
+    /// The timers and jobs with a step in progress, by name.
     private var running: Set<String> = []
-    private var failures: [String: (pauses: Backoff, until: Instant)] = [:]
+    /// By name. A new run of a job does not inherit the pauses of the last one.
+    private var failures: [String: (pauses: Backoff, until: Instant, run: UInt64?)] = [:]
     /// The plugins under which these have failed.
     private var generation: UInt64 = 0
     private var sleep: Scheduled<Void>?
@@ -33,6 +30,10 @@ final class TimerService {
         self.path = path
         self.gate = gate
         wake(in: Self.maxSleep)
+        // A job must notice even a short time in which its plugin is not enforced.
+        let loop = context.loop
+        let check = LoopContinuation(on: loop) { [weak self] (_: Void) in self?.check() }
+        gate.engine.changeHandler.withLock { $0 = { loop.eventLoop.execute { loop.batch { check.body(()) } } } }
     }
 
     private func wake(in delay: TimeAmount) {
@@ -53,76 +54,122 @@ final class TimerService {
             generation = gate.generation
             failures = [:]
         }
+        if gate.isOutdated { return }
+        let table = context.status.timers.withLock { $0 }
+        let hasJobs = context.status.featureLevel >= .version06
+        if hasJobs { markOutdatedJobs(table) }
         let now = timeSince1970().wholeMilliseconds
         for plugin in gate.plugins.set.plugins {
             for (function, schedule) in plugin.timers {
-                let name = "\(plugin.id)/\(function)"
-                if running.contains(name) || failures[name].map({ $0.until > .now }) == true { continue }
-                switch schedule.action(after: context.status.timers.withLock { $0[name] }, now: now) {
+                let script = Script(plugin: plugin, function: function, hook: .timer)
+                guard isFree(script.name, table) else { continue }
+                switch schedule.action(after: table[script.name], version: hasJobs ? plugin.version : "", now: now) {
                 case .wait(let time): delay = min(delay, .milliseconds(min(time - now, 1000)))
-                case .begin(let state): begin(TimerStep(timer: name, state: state), plugin)
-                case .run(let state, let cursor):
-                    let call = ScriptCall(
-                        timer: function, of: plugin.id, startedAt: Double(state.startedAt) / 1000,
-                        step: Int64(clamping: state.steps), cursor: cursor)
-                    run(ScriptRequest(call, step: TimerStep(timer: name, state: state)), plugin)
+                case .begin(let state): record(state, of: script)
+                case .run(var state, let cursor):
+                    state.cursor = cursor
+                    run(TimerStep(timer: script.name, state: state), of: script, table)
                 }
             }
-        }
-    }
-
-    /// Records from when on a timer counts, without running it.
-    private func begin(_ step: TimerStep, _ plugin: LoadedPlugin) {
-        running.insert(step.timer)
-        var additions = Additions()
-        additions.timer = step
-        let command = Command.evaluated(Command.encode(kind: .txn, origin: .plugin, body: []), under: gate.activation)
-        let waiter = PendingQuery(loopIndex: context.loop.index) { [self] response in
-            switch response {
-            case .applied(let result, _, _): finished(step.timer, plugin, result.error.map(RPCStatus.init))
-            case .rejected(let error): finished(step.timer, plugin, RPCStatus(error))
-            default: preconditionFailure("a command got the response \(response)")
+            for (function, schedule) in plugin.jobs where hasJobs {
+                advance(Script(plugin: plugin, function: function, hook: .job), schedule, table, now: now)
             }
         }
-        if let error = context.offer(Command.adding(additions.encoded, to: command), waiter) {
-            finished(step.timer, plugin, RPCStatus(error))
+    }
+
+    private struct Script {
+        let plugin: LoadedPlugin
+        let function: String
+        let hook: PluginHook
+
+        var name: String { "\(plugin.id)/\(function)" }
+    }
+
+    /// Whether no step is in progress, and no pause after a failure.
+    private func isFree(_ name: String, _ table: TimerTable) -> Bool {
+        if failures[name]?.run != table[name]?.job?.run { failures[name] = nil }
+        return !running.contains(name) && failures[name].map { $0.until <= .now } ?? true
+    }
+
+    // MARK: Jobs
+
+    private func advance(_ job: Script, _ schedule: JobSchedule, _ table: TimerTable, now: Int64) {
+        guard isFree(job.name, table) else { return }
+        let last = table[job.name]
+        if job.plugin.mode == .enforce, schedule.isDue(after: last, version: job.plugin.version) {
+            let revision = context.node.store.currentRevision
+            record(.beginningJob(after: last, version: job.plugin.version, revision: revision, now: now), of: job)
+        } else if var state = last?.following, state.job != nil, state.cursor != nil {
+            state.steps &+= 1
+            run(TimerStep(timer: job.name, state: state, kind: schedule.repairs ? .repair : .advance), of: job, table)
         }
     }
 
-    private func run(_ script: ScriptRequest, _ plugin: LoadedPlugin) {
-        let name = script.call.name
-        running.insert(name)
-        let client = OriginalClient(.withoutClient(Method.call.id, on: context.loop), as: script.call.timerIdentity)
-        let admission = Admission(Request(client.call, path), .call, Self.checks, for: client)
-        admission.script = script
+    /// Records which jobs belong to a plugin that is not enforced now.
+    private func markOutdatedJobs(_ table: TimerTable) {
+        for (name, last) in table.states where last.job?.isOutdated == false && !running.contains(name) {
+            if gate.plugins.set[String(name.prefix { $0 != "/" })]?.mode == .enforce { continue }
+            var state = last.following
+            state.job?.isOutdated = true
+            running.insert(name)
+            context.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { [self] _ in
+                running.remove(name)
+            }
+        }
+    }
+
+    // MARK: Steps
+
+    /// Records from when on a timer counts, or that a job begins.
+    private func record(_ state: TimerState, of script: Script) {
+        running.insert(script.name)
+        context.propose(Command.step(TimerStep(timer: script.name, state: state), under: gate.activation)) { [self] in
+            finished(script, $0)
+        }
+    }
+
+    private func run(_ step: TimerStep, of script: Script, _ table: TimerTable) {
+        running.insert(script.name)
+        let call = ScriptCall(
+            step: script.function, of: script.plugin.id, step.state, missed: table.missed[script.plugin.id])
+        let scriptRequest = ScriptRequest(call, step: step, recordsEnd: context.status.featureLevel >= .version06)
+        let client = OriginalClient(.withoutClient(Method.call.id, on: context.loop), as: call.timerIdentity)
+        let admission = Admission(Request(client.call, path), .call, AdmissionCheck.ownHooks, for: client)
+        admission.script = scriptRequest
         admission.run(UnsafeRawBufferPointer(start: nil, count: 0)) { [self] request, rejection, _ in
             if let rejection {
                 request.trail?.completed(rejection)
-                return finished(name, plugin, rejection)
+                return finished(script, request.trail?.shown(rejection) ?? rejection)
             }
             path.propose(.txn, [], for: client, nil, request.trail, request.activation, origin: .plugin) { [self] in
-                if case .failure(let status) = $0 { return finished(name, plugin, status) }
-                if script.result != nil && script.timerStep?.state.cursor == nil {
-                    plugin.logTimer(name, "its run is ended after \(ScriptCall.maxSteps) steps")
+                if case .failure(let status) = $0 { return finished(script, status) }
+                if scriptRequest.isCutOff {
+                    script.plugin.logFailedStep(of: script.name, script.hook, scriptRequest.cutOffReason)
                 }
-                finished(name, plugin, nil)
+                finished(script, nil)
             }
         }
     }
 
     /// A step that has failed is still due, so it runs again after a pause.
-    private func finished(_ name: String, _ plugin: LoadedPlugin, _ failure: RPCStatus?) {
+    private func finished(_ script: Script, _ failure: RPCStatus?) {
+        let name = script.name
         running.remove(name)
+        defer { wake(in: .zero) }
         // Another member has run the step, or other plugins will.
-        let isOvertaken = [.timerStepTaken, .pluginsChanged].contains(failure?.reason)
-        if let failure, !isOvertaken {
-            var pauses = failures[name]?.pauses ?? Self.pauses
-            let pause = pauses.next()
-            failures[name] = (pauses, .now + pause)
-            plugin.logTimer(name, failure.message)
-        } else {
-            failures[name] = nil
+        guard let failure, ![.timerStepTaken, .pluginsChanged].contains(failure.reason) else {
+            return failures[name] = nil
         }
-        wake(in: .zero)
+        let last = context.status.timers.withLock { $0[name] }
+        var pauses = failures[name]?.pauses ?? Self.pauses
+        let pause = pauses.next()
+        failures[name] = (pauses, .now + pause, last?.job?.run)
+        script.plugin.logFailedStep(of: name, script.hook, failure.message)
+        // The operator who waits for a job may ask any member. An error of the cluster says nothing about the job.
+        guard var state = last?.following, state.job != nil, state.cursor != nil, failure.code != .unavailable else {
+            return
+        }
+        state.job?.failure = failure.message
+        context.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { _ in }
     }
 }

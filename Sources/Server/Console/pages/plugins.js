@@ -9,6 +9,7 @@ import { count, moment, plural } from "./format.js";
 import { call } from "./gateway.js";
 import { confirm } from "./operation.js";
 import { fields } from "./protobuf.js";
+import { forgetScan } from "./scan.js";
 import { viewer } from "./viewer.js";
 
 /** How long the console waits for the members to check a set, as `moonctl` does. */
@@ -26,6 +27,7 @@ let listing;
 export async function openPlugins() {
   forgetPlugins(viewer.isAdministrator ? "Loading…" : viewer.notice);
   if (!viewer.isAdministrator) return;
+  forgetScan(true);
   call("inspection/plugins").then(showShadows, (error) => replace(byID("shadows"), element("p", { class: "problem" }, error.message)));
   await loadSets().catch((error) => result.tell(error.message, "problem"));
 }
@@ -35,6 +37,7 @@ export function forgetPlugins(note = "") {
   for (const id of ["active-set", "shadows"]) replace(byID(id), element("p", { class: "empty" }, note));
   replace(byID("sets"));
   packages.clear();
+  forgetScan(false);
 }
 
 // MARK: Sets

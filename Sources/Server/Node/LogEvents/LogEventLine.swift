@@ -180,6 +180,12 @@ package struct LogEventLine: Sendable {
             add("revision", count: revision)
             add("took", time: took)
             add("advice", "check the disk. A damaged file is kept as member/damaged.mdb in the data directory")
+        case .keysEndedUnseen(let end, let plugins):
+            self.init(.warning, "keys have ended without the writes of a plugin")
+            add("plugins", plugins.joined(separator: ","))
+            add("revision", "\(end.revision)")
+            if end.lease != 0 { add("lease", end.lease.hexadecimal) }
+            add("keys", "\(end.keys)")
         case .featureLevelRaised(let level):
             self.init(.info, "raised the feature level")
             add("feature_level", level.description)

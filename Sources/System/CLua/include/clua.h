@@ -42,9 +42,10 @@ enum {
     MOONRAFT_PHASE_ON_EVENT,
     MOONRAFT_PHASE_METRICS_COLLECT,
     MOONRAFT_PHASE_HEALTH,
-    // A function of the entry table's `procedures`, or of its `timers`.
+    // A function of the entry table's `procedures`, `timers` or `jobs`.
     MOONRAFT_PHASE_PROCEDURE,
     MOONRAFT_PHASE_TIMER,
+    MOONRAFT_PHASE_JOB,
     // The driver VM of a test file.
     MOONRAFT_PHASE_TEST,
     MOONRAFT_PHASES,
@@ -111,6 +112,8 @@ typedef struct {
     const char *name;
     int32_t id;
     uint32_t phases;
+    // Whether scripts get an iterator over its pages (iterator.c).
+    int32_t is_paged;
 } moonraft_function;
 
 typedef struct {
@@ -169,6 +172,9 @@ typedef struct {
     size_t code_count;
     const uint8_t *data;
     size_t data_count;
+    // After an error in a hook: one line for each call that has led to it, innermost first.
+    const uint8_t *traceback;
+    size_t traceback_count;
     uint64_t instructions;
     uint64_t nanoseconds;
 } moonraft_outcome;
@@ -198,14 +204,14 @@ int32_t moonraft_vm_hook_name(const moonraft_vm *vm, int32_t index, const char *
 // After a load: 1 if a hook is a function of the host itself (hook.records, hook.changes), so that no script need run.
 int32_t moonraft_vm_leaves(const moonraft_vm *vm, int32_t phase);
 
-// After a load: sets the outcome's `data` to an array with the names of the procedures, or of the timers.
+// After a load: sets the outcome's `data` to an array with the names of the procedures, timers or jobs.
 int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase);
 
 // Runs a hook. `object1` and `object2` are the kinds of handles (REQ, ID, REC, CRED, PEER) that the hook receives; they
 // read from `view`. If data_count > 0, `data` is an encoded value that is passed first. If the hook does not exist,
 // the result is MOONRAFT_OK with verdict 0.
 //
-// For a procedure or a timer, `data` is its name and then its argument. A procedure's argument and result are JSON text.
+// For a procedure, a timer or a job, `data` is its name and then its argument. A procedure's argument and result are JSON text.
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget);

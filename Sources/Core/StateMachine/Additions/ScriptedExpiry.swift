@@ -1,0 +1,71 @@
+// Scripts see the keys of a lease that expires, and can add writes to the same revision.
+//
+// The leader decides that a lease has expired, as always. If the lease has keys that a script follows, the host runs the
+// script and proposes the revocation. If that has not happened in time, the leader revokes the lease without it, and the
+// entry records which plugins have missed the keys.
+
+import MoonraftKVCodec
+
+/// The keys whose end a plugin must see.
+package struct FollowedKeys: Equatable, Sendable {
+    /// The id of the binding.
+    package var plugin: String
+    package var intervals: [KeyInterval]
+
+    package init(plugin: String, intervals: [KeyInterval]) {
+        self.plugin = plugin
+        self.intervals = intervals
+    }
+
+    package func contains(_ key: [UInt8]) -> Bool { intervals.contains { $0.contains(key) } }
+}
+
+/// What the leader does about an expired lease while scripts follow keys.
+package enum ExpiryPlan: Equatable, Sendable {
+    case propose([UInt8])
+    /// The host has this much time to run the scripts of these plugins.
+    case runScripts([String], milliseconds: Int64)
+}
+
+extension StateMachine {
+    /// Call it for a lease of ``expiredLeases(now:max:)``.
+    ///
+    /// - Parameter isContested: whether clients have changed its keys since the last plan.
+    /// - Returns: nil unless this leader is about to revoke the lease.
+    package func planExpiry(of id: Int64, _ followed: [FollowedKeys], isContested: Bool, now: LeaseTime) -> ExpiryPlan?
+    {
+        guard isExpiring(id), let lease = lessor.lease(id) else { return nil }
+        let followers = followed.filter { keys in lease.keys.contains { keys.contains($0.bytes) } }.map(\.plugin)
+        let deadline = lease.expiry.adding(
+            milliseconds: configuration.leaseGraceMilliseconds + StateMachineConfiguration.maxScriptDelayMilliseconds)
+        let revocation = Command.leaseRevoke(id: id, origin: .core)
+        if now >= deadline { return .propose(Command.missing(revocation, by: followers, under: plugins.activation)) }
+        if !followers.isEmpty || isContested {
+            lessor.queueRetry(lease, at: deadline)
+            return .runScripts(followers, milliseconds: deadline.milliseconds(since: now))
+        }
+        // A put that attaches a followed key may be in the log already.
+        var additions = Additions()
+        let intervals = followed.flatMap(\.intervals)
+        if let first = intervals.first {
+            let all = intervals.reduce(first) { $0.joined(with: $1) }
+            let keys = lease.keys.count { all.contains($0.bytes) }
+            additions.reads = [
+                TrackedRead(all.from, all.rangeEnd, .leased(id, keys: keys, since: store.currentRevision))
+            ]
+        }
+        return .propose(Command.adding(additions.encoded, to: Command.evaluated(revocation, under: plugins.activation)))
+    }
+
+    /// Whether this member leads, and has decided that the lease has expired.
+    package func isExpiring(_ id: Int64) -> Bool { lessor.isPrimary && lessor.lease(id)?.revocationWeight ?? 0 > 0 }
+}
+
+extension Command {
+    /// Adds to a command of the core that these plugins have not seen its deletes.
+    package static func missing(_ entry: [UInt8], by plugins: [String], under activation: UInt64) -> [UInt8] {
+        var additions = Additions()
+        additions.missedBy = plugins
+        return adding(additions.encoded, to: evaluated(entry, under: activation))
+    }
+}

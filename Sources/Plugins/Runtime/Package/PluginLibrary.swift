@@ -1,0 +1,35 @@
+/// A package whose Lua code other plugins require: its entry file as `NAME`, and `lua/a.lua` as `NAME.a`.
+package struct PluginLibrary: Sendable {
+    package let package: PluginPackage
+    private let entry: PluginPackage.File?
+
+    /// - Throws: if the package is not a library.
+    package init(_ package: PluginPackage) throws(PluginError) {
+        let manifest = try PluginManifest(package)
+        guard manifest.isLibrary else {
+            throw PluginError(
+                file: package.directory, message: "another plugin requires it, but its manifest lacks library = true")
+        }
+        self.package = package
+        entry = package.file(manifest.entry)
+    }
+
+    var modules: [(module: String, file: PluginPackage.File)] {
+        package.modules + (entry.map { [(package.name, $0)] } ?? [])
+    }
+
+    /// Reads the libraries of a package from the directories beside its own.
+    package static func beside(_ package: PluginPackage, _ manifest: PluginManifest) throws(PluginError)
+        -> [PluginLibrary]
+    {
+        let path = package.directory
+        let parent = path.hasSuffix(package.name) ? String(path.dropLast(package.name.count)) : path + "/../"
+        return try manifest.libraries.map { name throws(PluginError) in
+            do throws(PluginError) {
+                return try PluginLibrary(try PluginPackage(directory: parent + name))
+            } catch {
+                throw PluginError(file: path, message: "it requires the library \"\(name)\": \(error)")
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+// The requests of a test that change its store: writes, leases, calls, timers and jobs.
+
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
+
+extension PluginUnderTest {
+    private typealias Fields = [(String, LuaValue)]
+
+    /// `p:write`
+    func write(_ request: PluginRequest, _ identity: PluginIdentity) throws(HostError) -> LuaValue {
+        guard RPCSet.writes.contains(request.rpc) || [.leaseGrant, .leaseRevoke, .leaseKeepAlive].contains(request.rpc)
+        else {
+            throw HostError("write takes a put, delete_range, txn, lease_grant, lease_revoke or lease_keep_alive")
+        }
+        guard
+            request.rpc != .leaseGrant
+                || (request.lease != 0 && request.ttl > 0 && store.lease(request.lease) == .absent)
+        else {
+            throw HostError("a lease_grant needs ttl, and an unused id in lease")
+        }
+        return .table(execute(request, identity).fields)
+    }
+
+    func call(_ name: String, _ arguments: [UInt8], _ identity: LuaValue) throws(HostError) -> LuaValue {
+        let script = ScriptCall(procedure: "\(set.plugins[0].id)/\(name)", arguments: arguments)
+        guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
+        let (fields, _, result) = execute(script.request, try TestValues.identity(identity), script)
+        return .table(fields + (result.map { [("result", .string($0))] } ?? []))
+    }
+
+    /// Runs all steps of one run of a timer or a job. The decision is that of the last step.
+    func run(_ hook: PluginHook, _ name: String, _ arguments: [UInt8] = []) throws(HostError) -> LuaValue {
+        let plugin = set.plugins[0]
+        var state = ScriptCall.firstState(of: hook, version: plugin.version, now: clock.now)
+        state.job?.arguments = arguments
+        state.job?.revision = store.revision
+        var findings: [LuaValue] = []
+        while state.steps <= ScriptCall.maxSteps {
+            let script = ScriptCall(step: name, of: plugin.id, state, missed: store.missedEnds(of: plugin.id))
+            guard set.has(script) else { throw HostError("the manifest declares no \(hook.name) \(name)") }
+            let (fields, isAllowed, cursor) = execute(script.request, script.timerIdentity, script)
+            if isAllowed {
+                findings += loop.scriptNotes.findings.map {
+                    .table([("key", .string($0.key)), ("text", .text($0.text))])
+                }
+            }
+            guard let cursor else {
+                return .table(
+                    fields + [("steps", .integer(Int64(state.steps)))]
+                        + (hook == .job ? [("findings", .array(findings))] : []))
+            }
+            state.cursor = cursor
+            state.steps += 1
+        }
+        throw HostError("the run has more than \(ScriptCall.maxSteps) steps")
+    }
+
+    /// Ends the leases whose time is up. Returns a decision for each one, with `lease` and `missed`.
+    func expireLeases() -> LuaValue {
+        let id = set.plugins[0].id
+        return .array(
+            store.expiredLeases.map { lease in
+                let (fields, isAllowed, _) = execute(.expiry(of: lease), .member)
+                // The store does not have the lease any more if the plugin's writes were applied.
+                if !isAllowed { store.expire(lease, missedBy: [id]) }
+                return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(!isAllowed))])
+            })
+    }
+
+    /// Takes a request through all its hooks, and applies it to the store.
+    ///
+    /// - Returns: the fields of the decision, and what the script has returned.
+    private func execute(_ original: PluginRequest, _ identity: PluginIdentity, _ script: ScriptCall? = nil)
+        -> (fields: Fields, isAllowed: Bool, result: [UInt8]?)
+    {
+        var request = original.withPaths
+        let ending = request.endsLease ? store.keys(ofLease: request.lease) : nil
+        attachLeaseKeys(to: &request)
+        var (decision, result) = loop.evaluate(
+            &request, identity, script: script, ending: ending, asksAuthz: !request.isForced)
+        var record = loop.records.last
+        if let record { note(record.hook, loop.lastStatistics(0)) }
+        if request.isForced, !loop.missingFollowers.isEmpty {
+            record = loop.records.first
+            decision = .deny(RPCStatus(.failedPrecondition, "the plugin has missed the keys"))
+        }
+        if case .allow(let warnings) = decision {
+            let requirements = loop.requestRequirements
+            let applied = apply(request, requirements)
+            let outcome = requirements?.failed(applied?.unmet ?? [], request, identity)
+            let failure = outcome?.denial ?? applied?.error.map { RPCStatus(.failedPrecondition, $0.message) }
+            decision = failure.map(Decision.deny) ?? .allow(warnings: warnings + (outcome?.warnings ?? []))
+            record = outcome?.decisions.first ?? record
+        }
+        return (Self.fields(of: decision, record, request), decision.isAllowed, decision.isAllowed ? result : nil)
+    }
+
+    /// Adds the keys that the store has for the request's leases, unless the test names them itself.
+    private func attachLeaseKeys(to request: inout PluginRequest) {
+        guard request.usesLeases, request.leaseKeys == nil else { return }
+        let ids = request.ops.isEmpty ? [request.lease] : Set(request.ops.map(\.lease)).sorted()
+        let leases = ids.compactMap(store.keys(ofLease:))
+        if !leases.isEmpty {
+            request.attach(leaseKeys: leases.flatMap { request.endsLease ? $0.attached.keys : $0.guarded.keys })
+        }
+    }
+
+    /// - Returns: nil if the request writes no keys.
+    private func apply(_ request: PluginRequest, _ requirements: RequestRequirements?) -> ApplyResult? {
+        switch request.rpc {
+        case .leaseGrant:
+            store.grant(request.lease, PluginLease(ttl: request.ttl, remaining: request.ttl, keyCount: 0, keys: []))
+        case .leaseKeepAlive:
+            guard var lease = store.leases[request.lease] else { break }
+            lease.remaining = lease.ttl
+            store.grant(request.lease, lease)
+        default: if request.isWrite { return store.apply(request, requirements) }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,132 @@
+// moonraftpb.Inspection/Scan: which stored values the bound plugins would reject. Each key is evaluated as the put that would
+// write it as it is, in the VMs of dry runs.
+
+import FoundationEssentials
+import MoonraftBase
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
+
+/// One page of a scan. Confined to the request's event loop.
+final class ScanCall {
+    /// A page ends at the first of these limits, because other clients wait for the loop meanwhile.
+    private static let maxKeys = 1000
+    private static let maxTime = Duration.milliseconds(10)
+    private static let maxBytes = 1 << 20
+
+    private let request: Request
+    private let gate: PolicyGate
+    private let wanted: Moonraftpb_ScanRequest
+    private var response = Moonraftpb_ScanResponse()
+    /// The keys whose conditions the state machine still checks, and one for the evaluation itself.
+    private var outstanding = 1
+    private var failure: RPCStatus?
+
+    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let wanted: Moonraftpb_ScanRequest = try decodeMessage(message)
+        guard let gate = request.path.gate else { throw RPCStatus.noPlugins }
+        request.whenReadable(serializable: false) {
+            gate.refreshIfReloaded()
+            if gate.isOutdated { throw RPCStatus.pluginsMissing }
+            guard wanted.plugin.isEmpty || gate.plugins.set[wanted.plugin] != nil else {
+                throw RPCStatus(
+                    .notFound, "moonraft: no plugin has the id \"\(HookScope.shown(Array(wanted.plugin.utf8)))\"")
+            }
+            ScanCall(request, gate, wanted).run()
+        }
+    }
+
+    private init(_ request: Request, _ gate: PolicyGate, _ wanted: Moonraftpb_ScanRequest) {
+        self.request = request
+        self.gate = gate
+        self.wanted = wanted
+    }
+
+    private func run() {
+        let from = wanted.key.isEmpty ? [0] : Array(wanted.key)
+        let end = wanted.key.isEmpty && wanted.rangeEnd.isEmpty ? [0] : Array(wanted.rangeEnd)
+        let deadline = Instant.now + Self.maxTime
+        let page = gate.store.range(from, end, limit: Self.maxKeys, maxBytes: Self.maxBytes, keysOnly: false)
+        if gate.store.takeDamage() { return request.reject(RPCStatus(ApplyError.dataLoss)) }
+        let identity = PluginIdentity(
+            user: wanted.user, roles: wanted.roles, source: wanted.user.isEmpty ? .none : .core)
+        // Each plugin is asked by itself, so the rejection of one does not hide that of the next.
+        let plugins = gate.plugins.set.plugins.filter { plugin in
+            !plugin.hooks.isDisjoint(with: [.admitMutate, .admitValidate])
+                && (wanted.plugin.isEmpty || plugin.id == wanted.plugin)
+        }
+        for pair in page.keys {
+            let verdicts = plugins.map { evaluate(pair, by: $0.id, identity) }
+            if verdicts.contains(false) { response.unknown += 1 }
+            response.scanned += 1
+            if !end.isEmpty { response.next = Data(pair.key + [0]) }
+            if Instant.now >= deadline { break }
+        }
+        if !response.next.isEmpty { response.remaining = Int64(gate.store.total(Array(response.next), end).keys) }
+        if response.remaining == 0 { response.next = Data() }
+        finishOne()
+    }
+
+    /// - Returns: false if the verdict needs the time of a lease, which only the leader knows.
+    private func evaluate(_ pair: PluginKeyValue, by plugin: String, _ identity: PluginIdentity) -> Bool {
+        var op = PluginOp(kind: .put, key: pair.key, value: pair.value)
+        op.lease = pair.lease
+        var put = PluginRequest(rpc: .put, ops: [op])
+        let chain = gate.dryRunPlugins
+        chain.onlyPlugin = plugin
+        defer { chain.onlyPlugin = nil }
+        if case .wait = chain.evaluate(&put, identity, asksAuthz: false).decision { return false }
+        if !note(chain.records, about: pair.key), let requirements = chain.requestRequirements {
+            check(requirements, of: put, pair.key)
+        }
+        return true
+    }
+
+    /// - Returns: whether one of the decisions is a finding.
+    private func note(_ decisions: [DecisionRecord], about key: [UInt8]) -> Bool {
+        guard let record = decisions.first(where: { [.deny, .wouldDeny, .error].contains($0.verdict) }) else {
+            return false
+        }
+        response.findings.append(
+            .with {
+                $0.key = Data(key)
+                $0.plugin = record.pluginID
+                $0.failed = record.verdict == .error
+                $0.text = record.detail?.text ?? ""
+            })
+        return true
+    }
+
+    /// Only the state machine can evaluate conditions.
+    private func check(_ requirements: RequestRequirements, of put: PluginRequest, _ key: [UInt8]) {
+        var lease = Int64.max
+        let command = RequestCommand(put, requirements) { seconds in
+            lease -= 1
+            return SharedLease(id: lease, ttlSeconds: seconds, lifetimeSeconds: seconds)
+        }
+        let query = PendingQuery(loopIndex: request.context.loop.index) { [self] response in
+            switch response {
+            case .dryRun(let result?): _ = note(requirements.outcome(result.unmet).decisions, about: key)
+            case .rejected(let error): failure = RPCStatus(error)
+            default: failure = .installingSnapshot
+            }
+            finishOne()
+        }
+        guard request.context.node.dryRun(command.entry(requiring: requirements.encoded, origin: .plugin), query) else {
+            return failure = .tooManyRequests
+        }
+        outstanding += 1
+    }
+
+    private func finishOne() {
+        outstanding -= 1
+        guard outstanding == 0 else { return }
+        if let failure { return request.reject(failure) }
+        response.header = request.context.generatedHeader()
+        response.findings.sort { $0.key.lexicographicallyPrecedes($1.key) }
+        request.respond(response.encoded)
+    }
+}
