@@ -13,14 +13,18 @@
 ---@field metrics_collect? fun()
 ---@field health? fun(): boolean?, string?
 ---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.procedure_code?>
----@field timers? table<string, fun(run: {time: number, step: integer, cursor: string?}): string?>
+---@field timers? table<string, fun(run: moonraft.run): string?>
+---@field jobs? table<string, fun(run: moonraft.job_run): string?>
 
 ---@alias moonraft.code "invalid_argument"|"resource_exhausted"|"failed_precondition"
 ---@alias moonraft.procedure_code "invalid_argument"|"resource_exhausted"|"failed_precondition"|"not_found"|"already_exists"|"permission_denied"
----@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"call"|"timer"|"import"|"dry_run"|"audit_search"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_reload"|"plugin_switch"|"summary"
+---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"call"|"timer"|"job"|"lease_expire"|"import"|"dry_run"|"audit_search"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_run"|"plugin_scan"|"plugin_reload"|"plugin_switch"|"summary"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
----@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
----@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
+---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?}
+---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
+---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}[]}
+---@alias moonraft.read_options {tracked: boolean?, revision: integer?}
+---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?, tracked: boolean?, revision: integer?}
 ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
 ---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
 ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
@@ -78,10 +82,11 @@
 ---@field write fun(self: self, req: table, id: table?): table
 ---@field call fun(self: self, name: string, args: any, id: table?): table
 ---@field timer fun(self: self, name: string): table
+---@field job fun(self: self, name: string, args: any): table
 ---@field kv_get fun(self: self, key: string): string?
 ---@field kv_put fun(self: self, key: string, value: string, lease: integer?)
 ---@field kv_delete fun(self: self, key: string)
----@field advance fun(self: self, seconds: number)
+---@field advance fun(self: self, seconds: number): table[]
 
 ---The binding that runs.
 ---@type {id: string, name: string, version: string, vm: "request"|"worker"|"events"}
@@ -469,36 +474,45 @@ kv = {}
 
 ---A key of the store.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param key string
+---@param options? moonraft.read_options
 ---@return moonraft.kv?
-function kv.get(key) end
+function kv.get(key, options) end
 
 ---At most 100 keys and 1 MiB; true when there are more.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@return moonraft.kv[]
 ---@return boolean
 function kv.range(query) end
 
+---An iterator over all pairs of a range, in the order of their keys.
+---
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
+---@param query moonraft.range
+---@return fun(): moonraft.kv?
+function kv.pairs(query) end
+
 ---The number of keys, counted up to the limit.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@return integer
 function kv.count(query) end
 
 ---The number of keys below a prefix, and the bytes of these keys and their values.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param prefix string
+---@param options? {tracked: boolean?}
 ---@return {keys: integer, bytes: integer}
-function kv.stats(prefix) end
+function kv.stats(prefix, options) end
 
 ---The pair with the lowest revision or version, or the highest, without its value.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@param order moonraft.order
 ---@param descending? boolean
@@ -507,7 +521,7 @@ function kv.first(query, order, descending) end
 
 ---Seconds since a revision was written: at least the first number, at most the second one.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param revision integer
 ---@return number
 ---@return number?
@@ -515,13 +529,13 @@ function kv.age(revision) end
 
 ---Revision of the store.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@return integer
 function kv.revision() end
 
 ---Adds a put, which commits with the request or not at all.
 ---
----May be called in admit_mutate, procedure, timer. Needs the capability `kv.write`.
+---May be called in admit_mutate, procedure, timer, job. Needs the capability `kv.write`.
 ---@param key string
 ---@param value string|integer
 ---@param options? {lease?: integer, ttl?: integer}
@@ -529,7 +543,7 @@ function kv.put(key, value, options) end
 
 ---Adds a delete, which commits with the request or not at all.
 ---
----May be called in admit_mutate, procedure, timer. Needs the capability `kv.write`.
+---May be called in admit_mutate, procedure, timer, job. Needs the capability `kv.write`.
 ---@param keys string|moonraft.range
 function kv.delete(keys) end
 
@@ -538,10 +552,20 @@ lease = {}
 
 ---Granted and remaining time of a lease, and its keys; nil if it does not exist.
 ---
----May be called in authz, admit_mutate, admit_validate, procedure, timer. Needs the capability `kv.read`.
+---May be called in authz, admit_mutate, admit_validate, procedure, timer, job. Needs the capability `kv.read`.
 ---@param id integer
 ---@return moonraft.lease?
 function lease.get(id) end
+
+---@class joblib
+job = {}
+
+---Reports a key to the operator, if the step commits.
+---
+---May be called in job.
+---@param key string
+---@param text string
+function job.report(key, text) end
 
 ---@class statelib
 state = {}
@@ -841,8 +865,21 @@ function op:require(requirement) end
 ---@return boolean
 function op:will_run() end
 
+---An iterator over the pairs that this op deletes below a prefix; empty if it is no delete, or does not run.
+---
+---May be called in admit_mutate, admit_validate. Needs the capability `kv.read`.
+---@param prefix string
+---@return fun(): moonraft.kv?
+function op:deleted(prefix) end
+
+---The pair with this op's key, after the writes that come before the op in its request.
+---
+---May be called in admit_mutate, admit_validate. Needs the capability `kv.read`.
+---@return moonraft.kv?
+function op:previous() end
+
 ---@class moonraft.cred
----@field kind "password"|"token"
+---@field kind "password"|"token"|"session"
 ---@field user string?
 ---@field password moonraft.secret?
 ---@field token moonraft.secret?
@@ -870,7 +907,7 @@ function cred:metadata(name) end
 ---@field user string?
 ---@field roles string[]
 ---@field peer string?
----@field source "none"|"plugin"|"core"|"timer"
+---@field source "none"|"plugin"|"core"|"timer"|"member"
 ---@field id string
 ---@field stage "decided"|"completed"
 ---@field time number
@@ -933,7 +970,7 @@ function test(name, fn) end
 ---@field user string?
 ---@field roles string[]
 ---@field peer string?
----@field source "none"|"plugin"|"core"|"timer"
+---@field source "none"|"plugin"|"core"|"timer"|"member"
 local id = {}
 
 ---@param name string

@@ -134,7 +134,8 @@ class TestTools:
     def packages(self, cluster, tmp_path_factory):
         plugins = Plugins(tmp_path_factory.mktemp("tools"))
         made = [plugins.write("tools", [], TOOLS, TOOLS_MANIFEST),
-                plugins.write("money", [], "return { add = function(a, b) return tonumber(a or 0) + b end }", "library = true\n")]
+                plugins.write("money", [], "return { add = function(a, b) return tonumber(a or 0) + b end }")]
+        (made[1] / "plugin.toml").write_text('name = "money"\nversion = "1.0.0"\napi = "1"\nlibrary = true\n')
         activate(cluster, *made)
         return made
 
@@ -157,7 +158,7 @@ class TestTools:
         with pytest.raises(grpc.RpcError) as raised:
             call(first.client, "tools/broken")
         assert "missing" not in raised.value.details()
-        request = re.search(r"(\S+/[\w.-]+)\)$", raised.value.details()).group(1)
+        request = re.search(r"\[id (\S+)\]$", raised.value.details()).group(1)
         found = run([moonctl_binary(), "--endpoints", second.address, "plugin", "errors", request]).stdout
         assert "field 'missing'" in found and re.search(r"init.lua:4.*inner.*init.lua:5", found, re.S)
         assert script(first, "tools/broken")["failures"] == 1
@@ -178,8 +179,7 @@ class TestTools:
         install(tmp_path, ["A bin for expired keys"])
         (tmp_path / "plugins/bin/tests").mkdir()
         (tmp_path / "plugins/bin/tests/bin_test.lua").write_text("""
-            local t = require "moonraft.test"
-            t.test("an expired session is kept, a revoked one is not", function()
+            test("an expired session is kept, a revoked one is not", function(t)
               local p = t.plugin{}
               for lease, key in ipairs{ "/sessions/expired", "/sessions/revoked" } do
                 p:write{ rpc = "lease_grant", lease = lease, ttl = 10 }

@@ -43,6 +43,14 @@ test("passwords are checked against bcrypt hashes", function(t)
   t.equal(p:authn({ user = "", password = "" }).verdict, "pass")
 end)
 
+test("a login holds while its user has the same password, with the roles of the new configuration", function(t)
+  local login = auth(t, { users = { alice = { bcrypt = ALICE } } }):authn({ user = "alice", password = "correct horse" })
+  local function again(users) return auth(t, { users = users }):authn({ user = "alice", session = login.session }) end
+  t.equal(again({ alice = { bcrypt = ALICE, roles = { "ops" } } }).roles, { "ops" })
+  t.equal(again({ alice = { bcrypt = ALICE:sub(1, -3) .. "AA" } }).verdict, "deny")
+  t.equal(again({ bob = { bcrypt = ALICE } }).verdict, "deny")
+end)
+
 test("without users of its own it leaves passwords to others", function(t)
   t.equal(auth(t, {}):authn({ user = "alice", password = "x" }).verdict, "pass")
 end)

@@ -167,9 +167,9 @@ test("revoking a lease counts as deleting its keys", function(t)
   local many = {}
   for i = 1, 1000 do many[i] = "/app/" .. i end
   t.allowed(revoke(DEV, table.unpack(many)))
-  many[1001] = "/app/1001" -- shown as one range from here on
+  many[1001] = "/app/t" -- "/app/s/" lies between, but is not on the lease
   t.allowed(revoke(DEV, table.unpack(many)))
-  many[1002] = "/app/t" -- "/app/s/" lies between
+  many[1002] = "/app/s/a"
   t.denied(revoke(DEV, table.unpack(many)), "permission_denied")
 end)
 

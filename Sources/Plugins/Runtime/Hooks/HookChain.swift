@@ -184,7 +184,7 @@ package final class HookChain {
     /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it after
     /// ``beginRequest(hasReadIndex:pending:earlier:)``.
     package func track(_ keys: LeaseKeys, endedBy request: PluginRequest) {
-        let reader = (chain(.admitMutate) + chain(.admitValidate)).first {
+        let reader = (chain(.admitMutate) + chain(.admitValidate) + chain(.authz)).first {
             $0.plugin.mode == .enforce && $0.rpcs.contains(request.rpc)
         }
         guard let reader, let store = scope.storeView else { return }
