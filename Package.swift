@@ -16,6 +16,11 @@ let package = Package(
         .executable(name: "moonctl", targets: ["moonctl"]),
         .executable(name: "moonraft-sim", targets: ["moonraft-sim"]),
     ],
+    traits: [
+        .trait(name: "Metrics", description: "The client library reports to swift-metrics."),
+        .trait(name: "Tracing", description: "The client library reports to swift-distributed-tracing."),
+        .default(enabledTraits: ["Metrics", "Tracing"]),
+    ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.0"),
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
@@ -31,32 +36,28 @@ let package = Package(
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2"),
         .package(url: "https://github.com/apple/swift-system", from: "1.5.0"),
+        .package(url: "https://github.com/apple/swift-metrics", from: "2.7.0"),
+        .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.3.0"),
     ],
     targets: [
-        // System: C code and system libraries.
+        // System: C code and system libraries. These name no pkg-config files: SwiftPM would look for them in every build,
+        // and tell the users of the client library to install what only the server needs.
         .target(
             name: "CMoonraftBuild",
             path: "Sources/System/CBuild",
             cSettings: [.define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")]),
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         .systemLibrary(
-            name: "CMoonraftLMDB", path: "Sources/System/CLMDB", pkgConfig: "lmdb", providers: [.apt(["liblmdb-dev"])]),
+            name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
         .target(
             name: "CMoonraftLua",
-            dependencies: ["CMoonraftLuaSystem", yams],
+            dependencies: [yams],
             path: "Sources/System/CLua",
             exclude: ["schema"],
-            linkerSettings: [.linkedLibrary("pcre2-8")]),
-        .systemLibrary(
-            name: "CMoonraftLuaSystem",
-            path: "Sources/System/CLuaSystem",
-            pkgConfig: "lua5.4",
-            providers: [.apt(["liblua5.4-dev"])]),
+            linkerSettings: [.linkedLibrary("lua5.4"), .linkedLibrary("pcre2-8")]),
         .systemLibrary(
             name: "CMoonraftNGHTTP2",
-            path: "Sources/System/CNGHTTP2",
-            pkgConfig: "libnghttp2",
-            providers: [.apt(["libnghttp2-dev"])]),
+            path: "Sources/System/CNGHTTP2"),
         .target(
             name: "CMoonraftSupport",
             path: "Sources/System/CSupport",
@@ -67,7 +68,7 @@ let package = Package(
             linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         .target(name: "CMoonraftTerminal", path: "Sources/System/CTerminal"),
         .systemLibrary(
-            name: "CMoonraftZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+            name: "CMoonraftZlib", path: "Sources/System/CZlib"),
 
         // Common: the types and messages that all layers share.
         .target(name: "MoonraftBase", path: "Sources/Common/Base"),
@@ -75,6 +76,8 @@ let package = Package(
         .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire"),
 
         // Support: text, TOML, cryptography, metrics and logging.
+        .target(
+            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts"),
         .target(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
@@ -243,8 +246,8 @@ let package = Package(
         .target(
             name: "Moonraft",
             dependencies: [
-                "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, nio, nioHTTP2, nioPosix,
-                nioSSL, nioTLS, protobuf, serviceLifecycle,
+                "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, metrics, nio, nioHTTP2,
+                nioPosix, nioSSL, nioTLS, protobuf, serviceLifecycle, tracing,
             ],
             path: "Sources/Client/Moonraft"),
         .target(
@@ -263,11 +266,11 @@ let package = Package(
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAuditView", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats",
-                "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio,
-                nioHTTP1, nioPosix, protobuf,
+                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAuditView",
+                "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress",
+                "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser,
+                asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
             swiftSettings: hotPathSettings),
@@ -275,12 +278,13 @@ let package = Package(
         .executableTarget(
             name: "MoonraftServer",
             dependencies: [
-                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup",
-                "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging",
-                "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress", "MoonraftRPC", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS",
-                "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
+                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
+                "MoonraftBackup", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
+                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
+                "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser,
+                logging, nio, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonraft"),
         .executableTarget(
@@ -293,7 +297,7 @@ let package = Package(
             name: "MoonraftBlockingClient",
             dependencies: ["MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
             path: "Tests/BlockingClient"),
-        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4"),
+        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua"),
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
@@ -320,7 +324,10 @@ let package = Package(
         .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
         .testTarget(
             name: "MoonraftLibraryTests",
-            dependencies: ["Moonraft", "MoonraftTesting", "MoonraftWire", nio, nioPosix, serviceLifecycle, subprocess],
+            dependencies: [
+                "Moonraft", "MoonraftTesting", "MoonraftWire", inMemoryTracing, logging, metricsTestKit, nio, nioPosix,
+                serviceLifecycle, subprocess,
+            ],
             path: "Tests/LibraryTests",
             exclude: ["testdata"]),
         .testTarget(
@@ -440,6 +447,14 @@ var heap: Target.Dependency { .product(name: "HeapModule", package: "swift-colle
 var yams: Target.Dependency { .product(name: "Yams", package: "Yams") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
+var metrics: Target.Dependency {
+    .product(name: "CoreMetrics", package: "swift-metrics", condition: .when(traits: ["Metrics"]))
+}
+var metricsTestKit: Target.Dependency { .product(name: "MetricsTestKit", package: "swift-metrics") }
+var tracing: Target.Dependency {
+    .product(name: "Tracing", package: "swift-distributed-tracing", condition: .when(traits: ["Tracing"]))
+}
+var inMemoryTracing: Target.Dependency { .product(name: "InMemoryTracing", package: "swift-distributed-tracing") }
 var nioTLS: Target.Dependency { .product(name: "NIOTLS", package: "swift-nio") }
 var nioHTTP2: Target.Dependency { .product(name: "NIOHTTP2", package: "swift-nio-http2") }
 var nioSSL: Target.Dependency { .product(name: "NIOSSL", package: "swift-nio-ssl") }

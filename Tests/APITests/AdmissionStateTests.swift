@@ -23,8 +23,8 @@ import Testing
         var actions = [state.start()]
         while case .run = actions.last { actions.append(state.decided(.allow)) }
         let checks: [AdmissionCheck] = [
-            .plugins, .user, .identity, .leaseKeys, .authz, .admitMutate, .admitValidate, .conflicts, .audit,
-            .permissions,
+            .plugins, .user, .identity, .leaseKeys, .authz, .admitMutate, .chosenLeases, .admitValidate,
+            .conflicts, .audit, .permissions,
         ]
         #expect(actions == checks.map { .run($0) } + [.admit])
         #expect(!state.hasWaited)

@@ -153,9 +153,9 @@ import Testing
             #expect(served.call(.authenticate, Encoded.names("ann", "wrong")) == failed)
             let ann = try served.logIn("ann", "sesame")
             #expect(try author(served, ann) == "ann door plugin")
-            // Other plugins may have other ideas of who may log in.
+            // A reload ends no login.
             try served.rebind("")
-            #expect(served.write("open", as: ann) == .invalidToken)
+            #expect(try author(served, ann) == "ann door plugin")
         }
     }
 
@@ -191,7 +191,7 @@ import Testing
     @Test func hashesOfAllCurrentKindsOfBcryptAreAccepted() {
         let rest = "05$" + String(repeating: "C", count: 53)
         #expect(
-            ["$2a$", "$2b$", "$2y$", "$2x$"].map { PasswordThread.isHash($0 + rest) } == [true, true, true, false])
-        #expect(!PasswordThread.isHash("$2a$" + rest + "C"))
+            ["$2a$", "$2b$", "$2y$", "$2x$"].map { Bcrypt.isHash($0 + rest) } == [true, true, true, false])
+        #expect(!Bcrypt.isHash("$2a$" + rest + "C"))
     }
 }

@@ -93,7 +93,7 @@ import Testing
         }
     }
 
-    @Test func inModeWarnARejectionOnlyShowsInTheResponseAndInTheStatus() throws {
+    @Test func inModeWarnARejectionOnlyShowsInTheResponse() throws {
         let lua = """
             return { admit_validate = function(req)
               if req.key == "bad" then return false, "not this" end
@@ -108,7 +108,7 @@ import Testing
             #expect(try warnings(served, "bad") == ["test: not this"])
             #expect(try warnings(served, "guarded") == ["test: no pass"])
             let status: Etcdserverpb_StatusResponse = try served.ask(.status)
-            #expect(status.errors.count == 1 && status.header.revision == 4)
+            #expect(status.errors.isEmpty && status.header.revision == 4)
             let response = try served.http("POST", "/v3/kv/put", body: #"{"key":"YmFk"}"#)
             #expect(
                 response.status == 200 && response.headers["grpc-trailer-moonraft-plugin-warning"] == "test: not this")
@@ -217,7 +217,7 @@ import Testing
             // A hook that fails rejects its request, too.
             let list = try served.engine().listJSON
             #expect(list.hasPrefix(#"[{"id":"test","name":"test","version":"1.0.0","digest":"sha256:"#))
-            #expect(list.hasSuffix(#""mode":"enforce","hooks":["authz"],"calls":6,"denies":4,"errors":1}]"#))
+            #expect(list.contains(#""mode":"enforce","hooks":["authz"],"calls":6,"denies":4,"errors":1,"#))
             let labels = #"plugin="test",hook="authz""#
             expect(
                 try served.metrics(),

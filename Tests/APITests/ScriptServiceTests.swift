@@ -30,7 +30,7 @@ import Testing
         function M.jobs.count(run)
           job.report("step", tostring(run.step))
           if run.step < run.args.steps then return "more" end
-          kv.put("out/missed", #run.missed)
+          kv.put("out/missed", run.missed.lease)
         end
         return M
         """
@@ -40,7 +40,7 @@ import Testing
             writes = ["out/"]
             procedures.add = {}
             timers.tick.every = "\(every)"
-            jobs.count.repairs = true
+            jobs.count.repairs = "each"
             """
         try withNode(plugin: (["admit_mutate"], Self.script), manifest: manifest, slowTime: .seconds(60)) { served in
             try #require(eventually { served.node.status.featureLevel >= .version06 })
@@ -95,7 +95,7 @@ import Testing
         try withScripts { served in
             attach("in/expired", "v", to: 1, ttl: 1, served)
             attach("in/revoked", "v", to: 2, ttl: 600, served)
-            attach("in/deleted", "v", to: 2, ttl: 600, served)
+            #expect(served.call(.put, put("in/deleted", "v", lease: 2).encoded) == .ok)
             #expect(served.delete("in/d", to: "in/e") == .ok)
             #expect(served.call(.leaseRevoke, Etcdserverpb_LeaseRevokeRequest.with { $0.id = 2 }.encoded) == .ok)
             #expect(eventually { value("in/expired", served) == nil })

@@ -103,11 +103,8 @@ import Testing
 
     @Test(arguments: servers) func mutualTLSNamesTheUserAndEachMistakeHasItsCause(server: Server) async throws {
         let files = try await Certificates()
-        let flags = [
-            "--cert-file=\(files.path)/server.crt", "--key-file=\(files.path)/server.key", "--client-cert-auth",
-            "--trusted-ca-file=\(files.path)/ca.crt",
-        ]
-        try await TestCluster.run(options: .init(server: server, arguments: flags, tls: files.options("root"))) {
+
+        try await TestCluster.run(options: .init(server: server, arguments: files.flags, tls: files.options("root"))) {
             cluster in
             func client(_ change: (inout TLSOptions) -> Void) throws -> MoonraftClient {
                 var tls = files.options("app")
@@ -129,32 +126,5 @@ import Testing
             #expect(
                 await cause { $0.identity?.privateKey = .file("\(files.path)/root.key") }.contains("is not the key"))
         }
-    }
-}
-
-/// An authority, and its certificates for a server and the users `root` and `app`.
-private final class Certificates {
-    let path: String
-
-    init() async throws {
-        path = String(try await shell("mktemp -d").dropLast())
-        let create = "openssl req -x509 -nodes -days 2 -newkey ec -pkeyopt ec_paramgen_curve:P-256"
-        try await shell(
-            """
-            cd \(path); \(create) -subj /CN=ca -keyout ca.key -out ca.crt
-            for name in server root app; do
-                \(create) -subj /CN=$name -keyout $name.key -out $name.crt -CA ca.crt -CAkey ca.key \
-                    -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1
-                openssl ec -in $name.key -out $name.key
-            done
-            """)
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: path) }
-
-    func options(_ user: String) -> TLSOptions {
-        TLSOptions(
-            trustRoots: .file("\(path)/ca.crt"),
-            identity: .init(certificateChain: .file("\(path)/\(user).crt"), privateKey: .file("\(path)/\(user).key")))
     }
 }

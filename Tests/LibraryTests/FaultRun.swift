@@ -2,12 +2,14 @@ import Foundation
 import Moonraft
 import Testing
 
-/// The workload of Tests/torture/library.py, which meanwhile kills, freezes and cuts off members.
+/// The workload of Tests/torture/library.py, which meanwhile kills, freezes and cuts off members, changes the
+/// password, and takes its file away.
 @Suite(.enabled(if: variables["FAULT_RUN_ENDPOINTS"] != nil, "Tests/torture/library.py runs it")) struct FaultRun {
     private static let participants = 3
 
     private let endpoints = (variables["FAULT_RUN_ENDPOINTS"] ?? "").split(separator: ",").map(String.init)
     private let acknowledged = Log<Revision>()
+    private let acknowledgedAt = Log<(revision: Revision, instant: ContinuousClock.Instant)>()
     private let unknownOutcomes = Log<Key>()
     /// The token of a lock when its body begins, and when it ends.
     private let bodies = Log<Revision>()
@@ -20,13 +22,15 @@ import Testing
         let clients = try (0..<Self.participants).map { first in
             try makeClient((endpoints[first...] + endpoints[..<first]).map { try Endpoint($0) }) {
                 $0.requestTimeout = .seconds(5)
+                secure(&$0)
             }
         }
-        let judge = try MoonraftClient(endpoints: endpoints)
+        let judge = try makeClient(endpoints.map { try Endpoint($0) }, secure)
         let start = try await judge.put("start", "")
         let watches = clients.map { client in Task { try await events(after: start, client) } }
         try await judge.withCache(of: .directory("k")) { cache in
             try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try await checkAge(of: cache) }
                 for (number, client) in clients.enumerated() {
                     group.addTask { try await write(as: number, client) }
                     group.addTask { try await lock(client) }
@@ -54,6 +58,31 @@ import Testing
                 + "\(bodies.entries.count / 2) lock bodies, \(lostLocks.entries.count) of them cancelled")
     }
 
+    private func secure(_ configuration: inout ClientConfiguration) {
+        configuration.tls = TLSOptions(trustRoots: .file(variables["FAULT_RUN_AUTHORITY"] ?? ""))
+        configuration.cacheCheckInterval = .milliseconds(200)
+        configuration.credentials = .passwordProvider(user: "app") {
+            try String(contentsOfFile: variables["FAULT_RUN_PASSWORD"] ?? "", encoding: .utf8)
+        }
+    }
+
+    /// The cache must have every write that had ended when it last claimed to be current.
+    private func checkAge(of cache: Cache) async throws {
+        var oldest = Duration.zero
+        while !isOver {
+            let now = ContinuousClock.now
+            let age = cache.age
+            let revision = cache.snapshot.revision
+            let missing = acknowledgedAt.entries.reversed().prefix(1000).first {
+                $0.instant < now - age && $0.revision > revision
+            }
+            #expect(missing == nil, "the cache is older than its age of \(age)")
+            oldest = max(oldest, age)
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        print("the highest age of the cache was \(oldest)")
+    }
+
     private func events(after start: Revision, _ client: MoonraftClient) async throws -> [Revision] {
         while true {
             do {
@@ -76,10 +105,12 @@ import Testing
             if isOver { return }
             let key: Key = "k/\(writer)/\(number)"
             do {
-                acknowledged.add(try await client.put(key, ""))
+                let revision = try await client.put(key, "")
+                acknowledged.add(revision)
+                acknowledgedAt.add((revision, .now))
             } catch MoonraftError.Code.outcomeUnknown {
                 unknownOutcomes.add(key)
-            } catch MoonraftError.Code.unavailable {}
+            } catch MoonraftError.Code.unavailable, MoonraftError.Code.unauthenticated {}
             try await Task.sleep(for: .milliseconds(20))
         }
     }
@@ -94,7 +125,9 @@ import Testing
                     try? await Task.sleep(for: .milliseconds(Int.random(in: 0..<4) == 0 ? 5000 : 100))
                     if Task.isCancelled { lostLocks.add(lock.fencingToken) }
                 }
-            } catch MoonraftError.Code.leaseLost, MoonraftError.Code.unavailable {}
+            } catch MoonraftError.Code.leaseLost, MoonraftError.Code.unavailable, MoonraftError.Code.unauthenticated {
+                try await Task.sleep(for: .milliseconds(20))
+            }
         }
     }
 }

@@ -109,7 +109,7 @@ import Testing
                 "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "defrag", "del", "import",
                 "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
-                "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "role delete",
+                "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "plugin run", "role delete",
                 "role revoke-permission", "user delete", "user passwd", "user revoke-role",
             ])
     }

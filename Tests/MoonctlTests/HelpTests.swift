@@ -15,7 +15,9 @@ struct HelpTests {
     @Test func everyCommandHasHelp() throws {
         let console = try Console()
         #expect(allCommands().count > 60)
-        for (path, _) in allCommands() {
+        for (name, _) in allCommands() {
+            // People choose this command with a flag.
+            let path = name == "plugin scan-live" ? "plugin scan --live" : name
             let outcome = try console.run(path + " --help")
             #expect(outcome.code == 0 && outcome.err.isEmpty, "\(path)")
             #expect([" ", "\n"].contains { outcome.out.contains("USAGE: moonctl \(path)\($0)") }, "\(path)")
@@ -50,6 +52,8 @@ struct HelpTests {
         for (path, command) in allCommands() where command.configuration.subcommands.isEmpty {
             // `moonraft` prints the help of these.
             if command is any LocalPluginCommand.Type { continue }
+            // Only the Helm chart runs this one.
+            if command is CreateSecretsCommand.Type { continue }
             let lines = examples(command.configuration.discussion)
             #expect(command is any ClientCommand.Type && !lines.isEmpty, "\(path)")
             for line in lines { #expect(try type(of: parse(line)) == command, "\(line)") }

@@ -16,13 +16,13 @@ import Testing
     private static let foreign = make(["other.test"])
     private static let threads = HandshakeThreads(count: 1)
 
-    private static func make(_ hosts: [String]) -> SelfSignedCertificate {
-        do { return try SelfSignedCertificate(hosts: hosts, validFor: 3600) } catch { fatalError("\(error)") }
+    private static func make(_ hosts: [String]) -> CertifiedKey {
+        do { return try CertifiedKey(hosts: hosts, validFor: 3600) } catch { fatalError("\(error)") }
     }
 
     /// The limits of a member that shows `own`, and accepts the certificates in `trusted` from diallers.
     private func configuration(
-        _ own: SelfSignedCertificate = good, trusted: [SelfSignedCertificate] = [good]
+        _ own: CertifiedKey = good, trusted: [CertifiedKey] = [good]
     ) throws -> PeerConfiguration {
         func options(_ side: TLSContext.Side) -> TLSContext.Options {
             var options = TLSContext.Options(side)

@@ -391,11 +391,14 @@ import Testing
         let unseen = RPCKind.allCases.filter { authz.set.selects($0).isEmpty }.map { "\($0.name)" }
         #expect(
             unseen.filter { !$0.hasPrefix("plugin_") } == [
-                "authenticate", "timer", "import", "dry_run", "audit_search", "summary",
+                "authenticate", "timer", "job", "lease_expire", "import", "dry_run", "audit_search", "summary",
             ])
-        #expect(unseen.count == 15)
+        #expect(unseen.count == 19)
         let admit = try fixture.loop(hook: "admit_validate", body: "")
-        #expect(RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [.put, .deleteRange, .txn, .leaseRevoke])
+        #expect(
+            RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [
+                .put, .deleteRange, .txn, .leaseRevoke, .leaseExpire,
+            ])
         #expect(
             fixture.loadError("[[plugin]]\nname = \"p\"\n[plugin.match]\nrpcs = [\"watch\"]")
                 == "node.toml:4:8: plugin.match.rpcs: watch does not pass the admission hooks")

@@ -88,8 +88,8 @@ import Testing
             put delete_range compact lease_grant lease_revoke alarm defragment move_leader member_add member_remove \
             member_update member_promote auth_enable auth_disable user_add user_delete user_change_password \
             user_grant_role user_revoke_role role_add role_delete role_grant_permission role_revoke_permission \
-            call timer import plugin_upload plugin_push plugin_activate plugin_rollback plugin_deactivate plugin_reload \
-            plugin_switch
+            call timer job lease_expire import plugin_upload plugin_push plugin_activate plugin_rollback \
+            plugin_deactivate plugin_run plugin_reload plugin_switch
             """
         let found = RPCKind.allCases.filter { PluginRequest(rpc: $0).isWrite }.map { "\($0.name)" }
         #expect(found.joined(separator: " ") == writing)
@@ -103,7 +103,7 @@ import Testing
         var leased = PluginOp(kind: .put, key: [1])
         leased.lease = -7
         let bare = RPCKind.allCases.filter { PluginRequest(rpc: $0, ops: put("/a").ops).usesLeases }
-        #expect(bare == [.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive])
+        #expect(bare == [.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive, .leaseExpire])
         #expect(PluginRequest(rpc: .put, ops: [leased]).usesLeases)
         #expect(PluginRequest(rpc: .txn, ops: put("/a").ops + [leased]).usesLeases)
     }
@@ -162,7 +162,10 @@ import Testing
             :metric.set :metric.observe state.set state.incr
             """
         #expect(names { $0.footprint == .sideEffect } == effects)
-        let reads = "kv.get kv.range kv.count kv.stats kv.first kv.age kv.revision lease.get :op.will_run"
+        let reads = """
+            kv.get kv.range kv.pairs kv.count kv.stats kv.first kv.age kv.revision lease.get :op.will_run \
+            :op.deleted :op.previous
+            """
         #expect(names { $0.footprint == .readsStore } == reads)
     }
 

@@ -180,9 +180,9 @@ import Testing
         #expect(own.match == replaced && own.order == 6)
         #expect(own.instructions == 2000 && own.nanoseconds == 800_000_000 && own.memory == 3 << 20)
         // Revoking a lease deletes keys, but is a call of its own in the records.
-        // Procedures and timers delete keys too.
+        // Procedures, timers, jobs and expiries delete keys too.
         #expect(own.rpcs(.authz) == RPCSet([.range, .deleteRange, .leaseRevoke, .call]))
-        #expect(own.rpcs(.audit) == RPCSet([.range, .deleteRange, .call, .timer]))
+        #expect(own.rpcs(.audit) == RPCSet([.range, .deleteRange, .call, .timer, .job, .leaseExpire]))
     }
 
     @Test func aBindingMayAskForTheLargestBudget() {

@@ -91,12 +91,12 @@ import Testing
             end }
             """
         let test = """
-            local p = t.plugin{ now = 100, kv = { ['/k'] = 'a' }, leases = { [7] = { ttl = 60, remaining = 5 } },
+            local p = t.plugin{ now = 100, kv = { ['/k'] = 'a' }, leases = { [7] = { ttl = 60, remaining = 15 } },
               match = { prefixes = { '/in' } } }
             local function ask() return p:admit_mutate{ rpc = 'put', key = '/in', lease = 7 } end
             local d = ask()
             t.equal({ d.ran, d.changed, d.request.value, d.request.lease, d.annotations.seen },
-              { true, true, 'new', 7, '100 a0 60 5' })
+              { true, true, 'new', 7, '100 a0 60 15' })
             p:advance(10) p:kv_put('/k', 'b', 7)
             t.equal(ask().annotations.seen, '110 b7 60 5')
             p:kv_delete('/k')

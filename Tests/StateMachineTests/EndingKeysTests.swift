@@ -77,7 +77,7 @@ import Testing
 
     @Test func onlyTheLatestMissesAreListed() {
         var missed = MissedEnds()
-        for revision in 1...150 as ClosedRange<Int64> { missed.add(.init(revision: revision, lease: 1, keys: 1)) }
-        #expect(missed.count == 150 && missed.recent.map(\.revision) == Array(51...150))
+        for revision in 1...10_050 as ClosedRange<Int64> { missed.add(.init(revision: revision, lease: 1, keys: 1)) }
+        #expect(missed.count == 10_050 && missed.recent.first?.revision == 51 && missed.recent.count == 10_000)
     }
 }

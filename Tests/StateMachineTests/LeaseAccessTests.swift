@@ -20,7 +20,7 @@ import Testing
     private func put(by user: AuthName, _ key: String, lease: Int64) -> ApplyError? {
         let entry = Command.encode(kind: .put, body: Put(key, "", lease: lease).message, caller: machine.caller(user))
         var write = AddedWrite(author: "p", key: bytes("index/" + key), value: [], lease: 7)
-        write.cause = bytes(key)
+        write.cause = AttachmentCause(user: user.text, key: bytes(key))
         return machine.apply(entry) { $0.writes = [write] }.error
     }
 
@@ -37,6 +37,24 @@ import Testing
         machine.put(Put("ann/lock", "", lease: 7), as: machine.caller("ann"))
         #expect(put(by: "bob", "bob/b", lease: 0) == .permissionDenied)
         #expect(machine.keys(ofLease: 7) == ["ann/lock"])
+    }
+
+    @Test func theRecordOfALeaseDoesNotGrowWithTheKeysOfScripts() {
+        var keys = ScriptKeys()
+        let changes = (0..<10_000).count { number in
+            keys.add(bytes((number % 2 == 0 ? "by-city/" : "by-name/") + String(number)), by: "p", for: nil)
+        }
+        #expect(changes < 50 && keys.groups.count == 1)
+        let all = Set(["by-city/2", "by-name/9999", "by-hand"].map { LeaseKey(bytes: bytes($0)) })
+        #expect(keys.guarded(all, for: "ann") == [LeaseKey(bytes: bytes("by-hand"))])
+    }
+
+    @Test func aLeaseWithOnlyTheKeyOfAJobIsNotOpenToEverybody() {
+        machine.apply(Command.leaseGrant(id: 7, ttlSeconds: 60, caller: machine.caller("ann")))
+        machine.apply(Command.encode(kind: .txn, origin: .plugin, body: [])) {
+            $0.writes = [AddedWrite(author: "p", key: bytes("index/a"), value: [], lease: 7)]
+        }
+        #expect(machine.state.mayUse(lease: 7, by: "ann") && !machine.state.mayUse(lease: 7, by: "bob"))
     }
 
     @Test func anOwnerWhoLosesThePermissionForAKeyLosesTheLease() throws {

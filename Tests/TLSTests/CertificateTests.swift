@@ -106,7 +106,7 @@ import Testing
     }
 
     @Test func ownCertificatesNameTheirHosts() throws {
-        let made = try SelfSignedCertificate(hosts: ["node.test", "127.0.0.1", "::1"], validFor: 86_400)
+        let made = try CertifiedKey(hosts: ["node.test", "127.0.0.1", "::1"], validFor: 86_400)
         var server = TLSContext.Options(.server)
         server.certificate = made.certificate
         server.key = made.key

@@ -1,6 +1,6 @@
 """Kills, freezes and cuts off members while the Swift library watches, locks and writes (Tests/LibraryTests/FaultRun.swift).
 
-The arguments after -- are the command that runs that test. scripts/test-library.sh passes them.
+The members have TLS, users and plugins, and the password of the library changes. The arguments after -- are the command that runs that test. scripts/test-library.sh passes them.
 """
 
 import argparse
@@ -15,10 +15,45 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 
+import accounts  # noqa: E402
+from certificates import Authority  # noqa: E402
 from cluster import SETTLE, Cluster  # noqa: E402
+from harness import IS_ETCD, ROOT, Client, free_port  # noqa: E402
+from plugin_files import replace  # noqa: E402
 
 #: Seconds that a fault lasts: from less than an election to more than the TTL of the locks.
 SHORTEST, LONGEST = 0.3, 6.0
+BINDINGS = """
+[[plugin]]
+name = "audit-log"
+[[plugin]]
+name = "quota"
+config.rules = [{ prefix = "k/", keys = 10_000_000 }]
+"""
+
+
+def secure(cluster, directory, authority):
+    """Gives each member plugins and a second address with TLS, and returns these addresses. This script uses the first ones."""
+    (directory / "plugins.toml").write_text(BINDINGS)
+    plugins = ["--config", str(directory / "plugins.toml"), "--plugins.folder", str(ROOT / "plugins"), "--anonymous-status-and-keepalive"]
+    certificate, key = authority.server()
+    urls = ["https://127.0.0.1:%d" % free_port() for _ in cluster.list()]
+    for member, url in zip(cluster.list(), urls):
+        member.flags = ["--listen-client-urls", member.url + "," + url, "--cert-file", certificate, "--key-file", key,
+                        *accounts.FLAGS, *([] if IS_ETCD else plugins)]
+    return urls
+
+
+def change_password(cluster, chance, file):
+    """The new password reaches its file late. Meanwhile the file has the old one, or is missing."""
+    password = "password %d" % chance.randrange(10**9)
+    if chance.randrange(2):
+        file.unlink()
+    with accounts.sign_in_again(Client(cluster.wait_leader(SETTLE).address)) as root:
+        root.call("Auth.UserChangePassword", name="app", password=password, timeout=30)
+    time.sleep(chance.uniform(SHORTEST, LONGEST))
+    replace(file, password)
+    return "password"
 
 
 def disturb(cluster, chance):
@@ -50,15 +85,20 @@ def main():
     options = parser.parse_args()
     chance, faults = random.Random(options.seed), []
     with tempfile.TemporaryDirectory(prefix="library-") as directory, Cluster(directory) as cluster:
-        cluster.start()
-        end = Path(directory) / "end"
-        endpoints = ",".join(member.address for member in cluster.list())
-        test = subprocess.Popen(options.command, env=dict(os.environ, FAULT_RUN_ENDPOINTS=endpoints, FAULT_RUN_END=str(end)))
+        end, password, authority = Path(directory) / "end", Path(directory) / "password", Authority(Path(directory) / "authority")
+        endpoints = secure(cluster, Path(directory), authority)
+        with Client(cluster.start().wait_leader().address) as root:
+            accounts.add_user(root, "app", (accounts.BOTH, b"a", b"z"))
+            accounts.switch_on(root)
+        password.write_text(accounts.password("app"))
+        test = subprocess.Popen(options.command, env=dict(
+            os.environ, FAULT_RUN_ENDPOINTS=",".join(endpoints), FAULT_RUN_END=str(end), FAULT_RUN_PASSWORD=str(password),
+            FAULT_RUN_AUTHORITY=authority.path("ca.crt")))
         try:
             deadline = time.monotonic() + options.seconds
             while time.monotonic() < deadline and test.poll() is None:
                 time.sleep(chance.uniform(1, 3))
-                faults.append(disturb(cluster, chance))
+                faults.append(disturb(cluster, chance) if chance.randrange(4) else change_password(cluster, chance, password))
             end.touch()
             print("seed %d: %s" % (options.seed, ", ".join("%d %s" % (faults.count(f), f) for f in sorted(set(faults)))), flush=True)
             return test.wait(timeout=120)

@@ -396,7 +396,14 @@ package nonisolated struct Format_Additions: Sendable {
     /// Clears the value of `delete`. Subsequent reads from it will return its default value.
     package mutating func clearDelete() {self._delete = nil}
 
-    package var cause: Data = Data()
+    package var cause: Format_Cause {
+      get {_cause ?? Format_Cause()}
+      set {_cause = newValue}
+    }
+    /// Returns true if `cause` has been explicitly set.
+    package var hasCause: Bool {self._cause != nil}
+    /// Clears the value of `cause`. Subsequent reads from it will return its default value.
+    package mutating func clearCause() {self._cause = nil}
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -404,6 +411,7 @@ package nonisolated struct Format_Additions: Sendable {
 
     fileprivate var _put: MoonraftWire.Etcdserverpb_PutRequest? = nil
     fileprivate var _delete: MoonraftWire.Etcdserverpb_DeleteRangeRequest? = nil
+    fileprivate var _cause: Format_Cause? = nil
   }
 
   package nonisolated struct SharedLease: Sendable {
@@ -453,29 +461,57 @@ package nonisolated struct Format_Lease: Sendable {
 
   package var isShared: Bool = false
 
-  /// In the order of their keys.
-  package var addedKeys: [Format_Lease.AddedKey] = []
+  package var scriptKeys: [Format_Lease.ScriptKeys] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
-  /// A key that a script has attached, and the key whose permission counts in its place.
-  package nonisolated struct AddedKey: Sendable {
+  /// Where the keys are that one plugin has attached for one cause.
+  package nonisolated struct ScriptKeys: Sendable {
     // SwiftProtobuf.Message conformance is added in an extension below. See the
     // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
     // methods supported on all messages.
 
-    package var key: Data = Data()
+    package var author: String = String()
 
-    package var cause: Data = Data()
+    package var cause: Format_Cause {
+      get {_cause ?? Format_Cause()}
+      set {_cause = newValue}
+    }
+    /// Returns true if `cause` has been explicitly set.
+    package var hasCause: Bool {self._cause != nil}
+    /// Clears the value of `cause`. Subsequent reads from it will return its default value.
+    package mutating func clearCause() {self._cause = nil}
+
+    package var prefixes: [Data] = []
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
+
+    fileprivate var _cause: Format_Cause? = nil
   }
 
   package init() {}
 
   fileprivate var _checkpointedAt: Int64? = nil
+}
+
+/// The request of a client for which a script attaches a key to a lease.
+package nonisolated struct Format_Cause: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var user: String = String()
+
+  /// The key of the client's write, or of the call.
+  package var key: Data = Data()
+
+  package var isCall: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// Bucket "authUsers". The first four fields are etcd's authpb.User.
@@ -655,6 +691,7 @@ package nonisolated struct Format_TimerStep: @unchecked Sendable {
     case advance // = 0
     case repair // = 1
     case cancel // = 2
+    case abandon // = 3
     case UNRECOGNIZED(Int)
 
     package init() {
@@ -666,6 +703,7 @@ package nonisolated struct Format_TimerStep: @unchecked Sendable {
       case 0: self = .advance
       case 1: self = .repair
       case 2: self = .cancel
+      case 3: self = .abandon
       default: self = .UNRECOGNIZED(rawValue)
       }
     }
@@ -675,6 +713,7 @@ package nonisolated struct Format_TimerStep: @unchecked Sendable {
       case .advance: return 0
       case .repair: return 1
       case .cancel: return 2
+      case .abandon: return 3
       case .UNRECOGNIZED(let i): return i
       }
     }
@@ -684,6 +723,7 @@ package nonisolated struct Format_TimerStep: @unchecked Sendable {
       .advance,
       .repair,
       .cancel,
+      .abandon,
     ]
 
   }
@@ -1577,7 +1617,7 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
       case 3: try { try decoder.decodeSingularMessageField(value: &self._put) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._delete) }()
-      case 5: try { try decoder.decodeSingularBytesField(value: &self.cause) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._cause) }()
       default: break
       }
     }
@@ -1600,9 +1640,9 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._delete {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
-    if !self.cause.isEmpty {
-      try visitor.visitSingularBytesField(value: self.cause, fieldNumber: 5)
-    }
+    try { if let v = self._cause {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1611,7 +1651,7 @@ nonisolated extension Format_Additions.Write: SwiftProtobuf.Message, SwiftProtob
     if lhs.path != rhs.path {return false}
     if lhs._put != rhs._put {return false}
     if lhs._delete != rhs._delete {return false}
-    if lhs.cause != rhs.cause {return false}
+    if lhs._cause != rhs._cause {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1659,7 +1699,7 @@ nonisolated extension Format_Additions.SharedLease: SwiftProtobuf.Message, Swift
 
 nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Lease"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}ttl\0\u{3}remaining_ttl\0\u{3}checkpointed_at\0\u{1}owner\0\u{3}is_shared\0\u{3}added_keys\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}ttl\0\u{3}remaining_ttl\0\u{3}checkpointed_at\0\u{1}owner\0\u{3}is_shared\0\u{3}script_keys\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1673,7 +1713,7 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
       case 4: try { try decoder.decodeSingularInt64Field(value: &self._checkpointedAt) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.owner) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.isShared) }()
-      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.addedKeys) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.scriptKeys) }()
       default: break
       }
     }
@@ -1702,8 +1742,8 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
     if self.isShared != false {
       try visitor.visitSingularBoolField(value: self.isShared, fieldNumber: 6)
     }
-    if !self.addedKeys.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.addedKeys, fieldNumber: 7)
+    if !self.scriptKeys.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.scriptKeys, fieldNumber: 7)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1715,15 +1755,15 @@ nonisolated extension Format_Lease: SwiftProtobuf.Message, SwiftProtobuf._Messag
     if lhs._checkpointedAt != rhs._checkpointedAt {return false}
     if lhs.owner != rhs.owner {return false}
     if lhs.isShared != rhs.isShared {return false}
-    if lhs.addedKeys != rhs.addedKeys {return false}
+    if lhs.scriptKeys != rhs.scriptKeys {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
 }
 
-nonisolated extension Format_Lease.AddedKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = Format_Lease.protoMessageName + ".AddedKey"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}cause\0")
+nonisolated extension Format_Lease.ScriptKeys: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_Lease.protoMessageName + ".ScriptKeys"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}author\0\u{1}cause\0\u{1}prefixes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1731,26 +1771,75 @@ nonisolated extension Format_Lease.AddedKey: SwiftProtobuf.Message, SwiftProtobu
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
-      case 2: try { try decoder.decodeSingularBytesField(value: &self.cause) }()
+      case 1: try { try decoder.decodeSingularStringField(value: &self.author) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._cause) }()
+      case 3: try { try decoder.decodeRepeatedBytesField(value: &self.prefixes) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.key.isEmpty {
-      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.author.isEmpty {
+      try visitor.visitSingularStringField(value: self.author, fieldNumber: 1)
     }
-    if !self.cause.isEmpty {
-      try visitor.visitSingularBytesField(value: self.cause, fieldNumber: 2)
+    try { if let v = self._cause {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.prefixes.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.prefixes, fieldNumber: 3)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Format_Lease.AddedKey, rhs: Format_Lease.AddedKey) -> Bool {
+  package static func ==(lhs: Format_Lease.ScriptKeys, rhs: Format_Lease.ScriptKeys) -> Bool {
+    if lhs.author != rhs.author {return false}
+    if lhs._cause != rhs._cause {return false}
+    if lhs.prefixes != rhs.prefixes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_Cause: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Cause"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{1}key\0\u{3}is_call\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.user) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isCall) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.user.isEmpty {
+      try visitor.visitSingularStringField(value: self.user, fieldNumber: 1)
+    }
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 2)
+    }
+    if self.isCall != false {
+      try visitor.visitSingularBoolField(value: self.isCall, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_Cause, rhs: Format_Cause) -> Bool {
+    if lhs.user != rhs.user {return false}
     if lhs.key != rhs.key {return false}
-    if lhs.cause != rhs.cause {return false}
+    if lhs.isCall != rhs.isCall {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2170,7 +2259,7 @@ nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._Me
 }
 
 nonisolated extension Format_TimerStep.Kind: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ADVANCE\0\u{1}REPAIR\0\u{1}CANCEL\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ADVANCE\0\u{1}REPAIR\0\u{1}CANCEL\0\u{1}ABANDON\0")
 }
 
 nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

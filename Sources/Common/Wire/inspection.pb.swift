@@ -532,7 +532,7 @@ package nonisolated struct Moonraftpb_PluginFailure: Sendable {
 
   package var hook: String = String()
 
-  /// The call, and its procedure, timer, job or first key.
+  /// The call, and its procedure, timer, job, lease or first key.
   package var rpc: String = String()
 
   package var subject: String = String()

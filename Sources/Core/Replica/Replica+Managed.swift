@@ -54,7 +54,13 @@ extension Replica {
     }
 
     private func observe(_ member: Member) -> MembershipPlan.Observed {
-        let reported = member.id == raft.id ? peerInfo : participation.info(of: member.id) ?? PeerInfo()
+        let known = member.id == raft.id ? peerInfo : participation.info(of: member.id)
+        var reported = known ?? PeerInfo()
+        if known == nil {
+            reported.isStopping = otherVoters.contains {
+                participation.info(of: $0)?.stoppedVoters.contains(member.id) == true
+            }
+        }
         return MembershipPlan.Observed(
             member: member, isReachable: isReachable(member.id),
             isCaughtUp: raft.hasReplicated(management.mark.index, to: member.id), isStopping: reported.isStopping,
@@ -99,16 +105,38 @@ extension Replica {
         announce { $0.isStopping = true }
     }
 
-    /// Whether a member that has announced its stop is no longer needed: the others keep the quorum without it, all of
-    /// them stop too, or the quorum is lost anyway. It first waits two ticks, so that of two members that stop at once,
-    /// at least one hears of the other.
+    /// Whether a member that has announced its stop is no longer needed. It first waits two ticks, so that of two members that
+    /// stop at once, at least one hears of the other.
     package var mayStop: Bool {
         guard let announced = management.stopAnnouncedAt else { return false }
-        let voters = raft.confState.voters
-        guard voters.contains(raft.id), voters.count > 1 else { return true }
+        guard raft.confState.voters.contains(raft.id), !otherVoters.isEmpty else { return true }
         guard lastTick >= announced + configuration.tickInterval * 2 else { return false }
-        let connected = voters.filter { $0 != raft.id && !unreachable.contains($0) }
-        let staying = connected.count { participation.info(of: $0)?.isStopping != true }
-        return staying > voters.count / 2 || staying == 0 || connected.count < voters.count / 2
+        let rule = StopRule(
+            others: otherVoters.map(stopping), position: management.wanted == nil ? 0 : position(of: raft.id) ?? .max,
+            hasSeenFirstStop: management.hasSeenFirstStop)
+        return rule.mayStop
+    }
+
+    /// Runs at each tick. Remembers the stops of others while this member waits for its own.
+    func followStops() {
+        guard management.stopAnnouncedAt != nil else { return }
+        if otherVoters.map(stopping).contains(where: { $0.isFirst && $0.isStopping }) {
+            management.hasSeenFirstStop = true
+        }
+        let stopped = otherVoters.filter { unreachable.contains($0) && participation.info(of: $0)?.isStopping == true }
+        announce { $0.stoppedVoters = stopped }
+    }
+
+    private var otherVoters: [MemberID] { raft.confState.voters.filter { $0 != raft.id } }
+
+    private func position(of id: MemberID) -> Int? {
+        machine.member(id).flatMap { management.wanted?.position(of: $0) }
+    }
+
+    private func stopping(_ id: MemberID) -> StopRule.Voter {
+        let reported = participation.info(of: id)
+        return StopRule.Voter(
+            isConnected: !unreachable.contains(id), isStopping: reported?.isStopping == true,
+            isFirst: position(of: id) == 0, wantedSize: reported?.wanted.size ?? 0)
     }
 }

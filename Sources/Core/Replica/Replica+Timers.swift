@@ -34,6 +34,7 @@ extension Replica {
         reviewStanding(now)
         effects.handshakes += participation.dropPeers(below: machine.featureLevel)
         markProgress(now)
+        followStops()
         advanceSnapshots(now)
         checkIntegrity(now)
         expire(now)

@@ -184,8 +184,8 @@ package final class Replica {
             ask(.renew(id), .local(waiter), since: now)
         case .leaseTimeToLive(let id, let withKeys, let waiter):
             ask(.timeToLive(id, withKeys: withKeys), .local(waiter), since: now)
-        case .leaseKeys(let id, let limit, let waiter):
-            respond(waiter, .leaseKeys(machine.leaseKeys(id, atMost: limit)))
+        case .leaseKeys(let id, let user, let limit, let waiter):
+            respond(waiter, .leaseKeys(machine.leaseKeys(id, for: user, atMost: limit)))
         case .leaseAccess(let id, let user, let waiter):
             respond(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
         case .dryRun(let entry, let waiter): respond(waiter, .dryRun(installing == nil ? machine.dryRun(entry) : nil))

@@ -97,8 +97,7 @@ extension StateMachine {
     /// The ids of all leases, by expiry, then in the order of their grants.
     package func leaseIDs() -> [Int64] { lessor.idsByExpiry }
 
-    /// The same for a user. As in etcd, the user must have permission to read every key of every lease. Keys that scripts
-    /// have attached do not count.
+    /// The same for a user. As in etcd, the user must have permission to read every key of every lease.
     ///
     /// - Parameter user: nil while authentication is off.
     /// - Returns: nil without that permission.
@@ -108,7 +107,7 @@ extension StateMachine {
         let mayRead =
             permissions.isRoot
             || lessor.leases.values.allSatisfy { lease in
-                lease.keys.allSatisfy { lease.causes[$0] != nil || permissions.allows(.read, $0) }
+                lease.keys.allSatisfy { permissions.allows(.read, $0) }
             }
         return mayRead ? leaseIDs() : nil
     }

@@ -22,8 +22,8 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<LeaseKey> = []
-    /// The keys among them that scripts have attached, each with its cause (``AddedWrite/cause``).
-    var causes: [LeaseKey: [UInt8]] = [:]
+    /// Where the keys are that scripts have attached.
+    var scriptKeys = ScriptKeys()
     /// A user who was last found to have write permission for all keys, at this auth revision. It avoids checking every
     /// key for each key that the user adds.
     var writer: (user: AuthName, authRevision: UInt64)?
@@ -58,12 +58,8 @@ final class Lease {
     /// Called when the owner is deleted, or loses its permission for a key.
     func disown() { owner = "" }
 
-    /// The keys that a user must be allowed to write in order to use the lease. No permission covers a key that a script has
-    /// attached, so its cause stands in for it.
-    var guardedKeys: Set<LeaseKey> {
-        if causes.isEmpty { return keys }
-        return keys.subtracting(causes.keys).union(causes.values.lazy.filter { !$0.isEmpty }.map(LeaseKey.init(bytes:)))
-    }
+    /// The keys that a user must be allowed to write in order to use the lease.
+    func guardedKeys(for user: AuthName) -> Set<LeaseKey> { scriptKeys.guarded(keys, for: user.text) }
 
     /// The keys in ascending order.
     var sortedKeys: [[UInt8]] { Self.sorted(keys) }
@@ -103,12 +99,7 @@ final class Lease {
         }
         writer.string(5, owner.text)
         writer.bool(6, isShared)
-        for key in Self.sorted(causes.keys) {
-            writer.nested(7) {
-                $0.data(1, key)
-                $0.data(2, causes[LeaseKey(bytes: key)] ?? [])
-            }
-        }
+        for group in scriptKeys.groups { writer.message(7, group.encoded) }
         return writer.bytes
     }
 }
@@ -122,7 +113,7 @@ struct LeaseRecord {
     var checkpointedAt: Int64?
     var owner: AuthName = ""
     var isShared = false
-    var causes: [LeaseKey: [UInt8]] = [:]
+    var scriptKeys = ScriptKeys()
 
     /// - Throws: `malformed` also for id 0.
     init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
@@ -135,8 +126,10 @@ struct LeaseRecord {
             case 5: owner = AuthName(try reader.text(tag))
             case 6: isShared = try reader.bool(tag)
             case 7:
-                guard let added = try? Format_Lease.AddedKey(decoding: try reader.slice(tag)) else { throw .truncated }
-                causes[LeaseKey(bytes: Array(added.key))] = Array(added.cause)
+                guard let group = try? Format_Lease.ScriptKeys(decoding: try reader.slice(tag)) else {
+                    throw .truncated
+                }
+                scriptKeys.groups.append(ScriptKeys.Group(proto: group))
             default: try reader.skip(tag)
             }
         }

@@ -22,7 +22,7 @@ package struct LeaseKeys: Equatable, Sendable {
 
     /// The keys that end with the lease.
     package var attached: List
-    /// The keys that a user must be allowed to write in order to use the lease.
+    /// The keys that the user of the query must be allowed to write in order to use the lease.
     package var guarded: List
     package var revision: Int64
 
@@ -35,13 +35,14 @@ package struct LeaseKeys: Equatable, Sendable {
 
 extension StateMachine {
     /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
-    package func leaseKeys(_ id: Int64, atMost limit: Int) -> LeaseKeys? {
+    package func leaseKeys(_ id: Int64, for user: String = "", atMost limit: Int) -> LeaseKeys? {
         guard let lease = lessor.lease(id) else { return nil }
         let attached = LeaseKeys.List(lease.keys, atMost: limit)
         // Nobody can extend or end a shared lease, so its keys need no protection.
         let guarded =
             lease.isShared
-            ? LeaseKeys.List() : lease.causes.isEmpty ? attached : .init(lease.guardedKeys, atMost: limit)
+            ? LeaseKeys.List()
+            : lease.scriptKeys.groups.isEmpty ? attached : .init(lease.guardedKeys(for: AuthName(user)), atMost: limit)
         return LeaseKeys(attached: attached, guarded: guarded, revision: store.currentRevision)
     }
 }

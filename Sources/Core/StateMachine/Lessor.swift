@@ -119,18 +119,19 @@ final class Lessor {
     }
 
     func detach(_ key: UnsafeRawBufferPointer, from id: Int64) {
-        guard let lease = leases[id] else { return }
-        let key = LeaseKey(key)
-        lease.keys.remove(key)
-        if !lease.causes.isEmpty, lease.causes.removeValue(forKey: key) != nil { changed.insert(id) }
+        leases[id]?.keys.remove(LeaseKey(key))
     }
 
     /// Records that a script attaches a key. A key that is on the lease already stays what it is.
     func noteCause(of write: AddedWrite) {
-        let key = LeaseKey(bytes: write.key)
-        guard let lease = leases[write.lease], !lease.isShared, !lease.keys.contains(key) else { return }
-        lease.causes[key] = write.cause
-        changed.insert(lease.id)
+        guard let lease = leases[write.lease], !lease.isShared, !lease.keys.contains(LeaseKey(bytes: write.key)) else {
+            return
+        }
+        // Such a caller was not asked for its access to the lease, and gets none.
+        let followsKey = write.cause.map { lease.keys.contains(LeaseKey(bytes: $0.key)) } ?? false
+        if lease.scriptKeys.add(write.key, by: write.author, for: followsKey ? nil : write.cause) {
+            changed.insert(lease.id)
+        }
     }
 
     /// Adds a lease read from the backend. `attach` adds its keys afterwards.
@@ -145,7 +146,7 @@ final class Lessor {
             id: record.id, ttlSeconds: ttl, owner: record.owner, isShared: record.isShared, serial: nextSerial(),
             remainingSeconds: min(max(record.remainingSeconds, 0), ttl),
             checkpointedAt: min(max(record.checkpointedAt ?? clock, 0), clock))
-        leases[record.id]?.causes = record.causes
+        leases[record.id]?.scriptKeys = record.scriptKeys
         if record.remainingSeconds > 0, record.checkpointedAt == nil { changed.insert(record.id) }
     }
 

@@ -74,9 +74,9 @@ package final class NodeAudit: Sendable {
         return records
     }
 
-    // MARK: Changes of members
+    // MARK: Changes of members and users
 
-    /// The record of a step of managed membership; nil for any other event. The calls of clients have their own records.
+    /// The record of a step of managed membership, or of a change by `auth.users-file`; nil for any other event. The calls of clients have their own records.
     func record(of event: NodeLogEvent) -> AuditRecord? {
         let (rpc, member): (RPCKind, Member)
         switch event {
@@ -89,11 +89,23 @@ package final class NodeAudit: Sendable {
         case .memberRemoved(let removed, by: .automatic):
             rpc = .memberRemove
             member = removed
+        case .usersChanged(let change, by: .automatic): return record(of: change)
         default: return nil
         }
         let urls = JSONValue.array(member.peerURLs.map { .string($0) })
         return record(
             rpc, member.name, [("member", .id(member.id.rawValue)), ("peer_urls", urls), ("managed", .boolean(true))])
+    }
+
+    private func record(of change: AuthChange) -> AuditRecord? {
+        let calls: [Command.Kind: RPCKind] = [
+            .authEnable: .authEnable, .authDisable: .authDisable, .userAdd: .userAdd, .userDelete: .userDelete,
+            .userChangePassword: .userChangePassword, .userGrantRole: .userGrantRole, .userRevokeRole: .userRevokeRole,
+            .roleAdd: .roleAdd, .roleDelete: .roleDelete, .roleGrantPermission: .roleGrantPermission,
+            .roleRevokePermission: .roleRevokePermission,
+        ]
+        let name = [change.name.text, change.role.text].filter { !$0.isEmpty }.joined(separator: " ")
+        return calls[change.kind].map { record($0, name, [("declared", .boolean(true))]) }
     }
 
     // MARK: Changes of plugins

@@ -8,6 +8,8 @@ import MoonraftText
 import MoonraftWire
 
 extension HookStatus {
+    private static let maxMissedRevisions = 100
+
     init(_ plugin: LoadedPlugin, _ table: TimerTable) {
         self.init()
         let counts = plugin.shared.hookConflicts.counts
@@ -15,7 +17,7 @@ extension HookStatus {
         conflicts = counts.conflicts
         lastConflictKey = counts.lastConflictKey.map(HookScope.shown)
         missed = table.missed[plugin.id]?.count ?? 0
-        missedRevisions = table.missed[plugin.id]?.recent.map(\.revision) ?? []
+        missedRevisions = table.missed[plugin.id]?.recent.suffix(Self.maxMissedRevisions).map(\.revision) ?? []
     }
 }
 

@@ -27,8 +27,8 @@ package final class RecentFailures: Sendable {
             failure.version = decision.plugin.version
             failure.hook = decision.hook.name
             failure.rpc = "\(request.rpc.name)"
-            failure.subject = HookScope.shown(
-                request.name.isEmpty ? request.ops.first?.key ?? [] : Array(request.name.utf8))
+            let name = request.endsLease ? UInt64(bitPattern: request.lease).hexadecimal : request.name
+            failure.subject = HookScope.shown(name.isEmpty ? request.ops.first?.key ?? [] : Array(name.utf8))
             failure.user = record.identity.user
             failure.error = decision.detail?.text ?? ""
             failure.traceback = decision.detail?.traceback ?? []

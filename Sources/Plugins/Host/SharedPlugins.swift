@@ -189,6 +189,10 @@ package final class SharedPlugins: Sendable {
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
                 engine.loadFailure.store(
                     missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
+                // Leases still expire. Their keys must not end unreported.
+                let own = engine.holder.current.followedKeys
+                owner.node.follow(
+                    own + (missing?.followedKeys ?? []).filter { new in !own.contains { $0.plugin == new.plugin } })
                 if problem == "\(error)" { return }
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are rejected",

@@ -228,7 +228,7 @@ package enum LuaTypes {
         ---@field kv_get fun(self: self, key: string): string?
         ---@field kv_put fun(self: self, key: string, value: string, lease: integer?)
         ---@field kv_delete fun(self: self, key: string)
-        ---@field advance fun(self: self, seconds: number): table[]
+        ---@field advance fun(self: self, seconds: number, options?: {missed: boolean}): table[]
 
         ---The binding that runs.
         ---@type {id: string, name: string, version: string, vm: "request"|"worker"|"events"}

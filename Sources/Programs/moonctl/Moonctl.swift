@@ -30,7 +30,7 @@ struct Moonctl: AsyncParsableCommand {
             """,
         subcommands: [
             AlarmCommands.self, AuditCommand.self, AuthCommands.self, CallCommand.self, CompactionCommand.self,
-            ContextCommands.self,
+            ContextCommands.self, CreateSecretsCommand.self,
             DefragCommand.self, DelCommand.self, EditCommand.self, ElectCommand.self, EndpointCommands.self,
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,

@@ -29,7 +29,7 @@ struct AutomaticCertificate {
         do {
             try FileManager.default.createDirectory(
                 atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-            let made = try SelfSignedCertificate(
+            let made = try CertifiedKey(
                 hosts: hosts, validFor: Int64(settings.tls.selfSignedValidity) * Self.secondsPerYear)
             // Restrict the directory's permissions before the key is written.
             guard chmod(directory, 0o700) == 0 else { throw CocoaError(.fileWriteNoPermission) }

@@ -50,7 +50,9 @@ struct PluginDraftCommand: ParsableCommand {
         case .drop(let shadow): try draft.drop(shadow)
         case .push(let archives, _, let isShadow):
             let pushed = try archives.map(PluginSetDraft.unpack).map { (package: $0, manifest: try PluginManifest($0)) }
-            let unbound = archives.map(\.name).filter { name in !draft.bindings.contains { $0.name == name } }
+            let unbound = pushed.filter { !$0.manifest.isLibrary }.map(\.package.name).filter { name in
+                !draft.bindings.contains { $0.name == name }
+            }
             if isShadow {
                 for (package, manifest) in pushed { try draft.addShadows(package, manifest) }
             } else {

@@ -51,10 +51,12 @@ struct PluginSetDraft {
 
     // MARK: Changes
 
-    /// Replaces the packages of the same names, except in shadows that have their own version. A package without a
+    /// Replaces the packages of the same names, except in shadows that have their own version. A plugin without a
     /// binding gets the simplest one.
     mutating func add(_ packages: [(package: PluginPackage, manifest: PluginManifest)]) throws(Problem) {
-        let priorities = packages.map { (name: $0.package.name, priority: $0.manifest.priority) }
+        let priorities = packages.filter { !$0.manifest.isLibrary }.map {
+            (name: $0.package.name, priority: $0.manifest.priority)
+        }
         tables = try Self.parse(BindingText.merge(tables, changes: [], packages: priorities))
         for (package, manifest) in packages { put(package, manifest, shadow: "") }
     }
@@ -62,6 +64,13 @@ struct PluginSetDraft {
     /// Runs a package in a shadow of each binding of its name, which keeps its own version. Adds the missing shadows.
     mutating func addShadows(_ package: PluginPackage, _ manifest: PluginManifest) throws(Problem) {
         let name = package.name
+        guard !manifest.isLibrary else {
+            throw Problem(
+                "a library cannot run in a shadow",
+                hint:
+                    "Push the new version under another name. Then push a plugin that requires that name with --shadow."
+            )
+        }
         let originals = bindings.filter { $0.name == name && $0.shadowOf == nil }
         guard !originals.isEmpty, entries.contains(where: { $0.name == name }) else {
             throw Problem(
@@ -144,17 +153,23 @@ struct PluginSetDraft {
 
     // MARK: Checks
 
-    /// The bindings with the packages that they use.
+    /// The bindings with the packages that they use, and all libraries.
     func finished() throws(Problem) -> Moonraftpb_PluginSet {
         var set = Moonraftpb_PluginSet()
         set.bindings = tables.map(\.text).joined(separator: "\n")
-        for name in Set(bindings.map(\.name)).sorted() {
+        let libraries = entries.filter { package(of: $0).flatMap { try? PluginManifest($0) }?.isLibrary == true }
+        for name in Set(bindings.map(\.name) + libraries.map(\.name)).sorted() {
             guard let common = entries.first(where: { $0.name == name && $0.shadow.isEmpty }) else {
                 throw Problem("the bindings name \"\(name)\", but its directory was not given")
             }
             set.packages += [common] + bindings.filter { $0.name == name }.compactMap { ownEntry(of: $0) }
         }
         return set
+    }
+
+    private func package(of entry: Moonraftpb_PluginPackage) -> PluginPackage? {
+        local.first { $0.digest == entry.digest }
+            ?? inherited.first { $0.digest == entry.digest }.flatMap { try? Self.unpack($0) }
     }
 
     static func unpack(_ archive: PluginArchive) throws(Problem) -> PluginPackage {
@@ -170,10 +185,9 @@ struct PluginSetDraft {
         var common: [PluginPackage] = []
         var shadows: [String: PluginPackage] = [:]
         for entry in set.packages {
-            let package =
-                local.first { $0.digest == entry.digest }
-                ?? inherited.first { $0.digest == entry.digest }.flatMap { try? Self.unpack($0) }
-            guard let package else { throw Problem("the package \(entry.name) cannot be unpacked") }
+            guard let package = package(of: entry) else {
+                throw Problem("the package \(entry.name) cannot be unpacked")
+            }
             if entry.shadow.isEmpty { common.append(package) } else { shadows[entry.shadow] = package }
         }
         do throws(SetCheck.Problem) {

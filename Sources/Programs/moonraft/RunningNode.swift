@@ -33,6 +33,7 @@ final class RunningNode {
     private let peerTLS: PeerTLS
     private let evicted: Eviction
     private let backups: ScheduledBackups?
+    private let users: DeclaredUsers?
     private var hasCaughtUp = false
     /// The addresses of `clients.take-over` that are not open yet.
     private var takeOver: [EndpointURL]
@@ -62,6 +63,7 @@ final class RunningNode {
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
         node = try Node(options: options, report: eventLogger.report, fatal: fatal)
+        users = try DeclaredUsers(settings.auth, node, logger: logger)
         peers = try PeerWiring(node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
         policy = PolicyEngine(
@@ -162,6 +164,7 @@ final class RunningNode {
             watch.loaded.configuration, isForced: peers.history?.cause == .force,
             members: peers.lookup().members.flatMap(\.peerURLs))
         reloader.followVolumes()
+        users?.follow { server.waitUntilCaughtUp(seconds: 1) }
     }
 
     /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.
@@ -171,12 +174,16 @@ final class RunningNode {
         guard limit > .zero else { return }
         node.announceStop()
         var hasReported = false
+        var name = OwnHostName(loaded.configuration.peers.advertise)
         while eviction == nil, !node.status.mayStop.load(ordering: .relaxed) {
             let waited = Instant.now - begin
             if waited >= limit { return logger.warning("stopping although the quorum needs this member") }
             if !hasReported, waited > node.options.replica.electionTimeout {
                 hasReported = true
                 logger.info("the quorum needs this member, so it keeps running for cluster.stop-wait at most")
+            }
+            if name.isGone() {
+                return logger.info("the host name of this member no longer exists, so it does not wait")
             }
             if signals.isAskedToStop(within: SignalWaiter.shortWait) { return }
             follow(&watch)

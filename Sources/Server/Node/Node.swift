@@ -354,9 +354,10 @@ package final class Node: Sendable {
 
     /// The keys of a lease, according to the entries applied on this member.
     package func leaseKeys(
-        _ id: Int64, atMost limit: Int, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, for user: String, atMost limit: Int, _ waiter: any ResponseWaiter,
+        _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
-        turns.offer(.leaseKeys(id, atMost: limit, waiter), scheduler)
+        turns.offer(.leaseKeys(id, user: user, atMost: limit, waiter), scheduler)
     }
 
     /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this

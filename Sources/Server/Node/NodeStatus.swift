@@ -94,6 +94,8 @@ import Synchronization
     package let defragmentations = DurationHistogram(HistogramBuckets(start: 0.1, factor: 2, count: 13))
     /// Whether the cluster's state lists its version and this member's name and client URLs.
     package let isPublished = Atomic<Bool>(false)
+    /// Whether this member must not serve clients while authentication is off.
+    package let requiresAuthentication = Atomic<Bool>(false)
     /// See `Replica.mayStop`.
     package let mayStop = Atomic<Bool>(false)
     private let servingState = Atomic(Serving.yes.rawValue)
@@ -169,14 +171,22 @@ import Synchronization
     }
 
     package func set(_ state: Serving) {
-        let before = serving
+        let before = replicaServing
         guard state != before else { return }
         servingState.store(state.rawValue, ordering: .releasing)
         if state.level == .nothing, before.level != .nothing { outages.add(1, ordering: .relaxed) }
     }
 
     /// Whether this member serves clients, or why it does not.
-    package var serving: Serving { Serving(rawValue: servingState.load(ordering: .acquiring)) ?? .evicted }
+    package var serving: Serving {
+        let state = replicaServing
+        let isOpen = requiresAuthentication.load(ordering: .relaxed) && authRevision.load(ordering: .acquiring) == 0
+        // A migration needs an empty cluster, and brings the users of its source.
+        return isOpen && [.yes, .forming, .awaitingRevision].contains(state) ? .awaitingUsers : state
+    }
+
+    /// The same, whether or not the member has the users that it requires.
+    package var replicaServing: Serving { Serving(rawValue: servingState.load(ordering: .acquiring)) ?? .evicted }
 
     func publishIntegrity(_ replica: Replica) {
         let statistics = replica.statistics

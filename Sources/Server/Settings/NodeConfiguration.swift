@@ -205,6 +205,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var token = "simple"
         package var tokenSeconds = 300
         package var bcryptCost = 10
+        package var usersFile = ""
         package var allowsAnonymousStatusAndKeepAlive = false
         package var passwordChangeEndsWatches = false
     }

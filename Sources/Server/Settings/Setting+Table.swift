@@ -63,6 +63,12 @@ extension Setting {
             """
             bcrypt cost of new password hashes. Each increment doubles the time of a login; 10 takes about 60 ms.
             """),
+        .string(
+            "auth.users-file", \.auth.usersFile,
+            """
+            A file of users and roles, as for `moonctl auth apply`. The members keep the cluster equal to it, and read it \
+            again when it or a password changes. If it enables authentication, a member serves no clients without.
+            """),
         .boolean(
             "auth.anonymous-status-and-keepalive", \.auth.allowsAnonymousStatusAndKeepAlive,
             flag: "anonymous-status-and-keepalive",

@@ -9,9 +9,10 @@
 #include "pattern.h"
 #include "view.h"
 
-#include <lauxlib.h>
-#include <lua.h>
-#include <lualib.h>
+// Swift never sees Lua's headers: a Lua error is a longjmp, which must not cross a Swift frame.
+#include <lua5.4/lauxlib.h>
+#include <lua5.4/lua.h>
+#include <lua5.4/lualib.h>
 
 enum {
     // Number of large strings that a VM tracks one by one. Of the strings beyond that number, the largest counts as

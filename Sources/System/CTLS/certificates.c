@@ -92,12 +92,15 @@ int64_t ctls_revocations_expiry(struct ctls_bytes lists) {
     return first;
 }
 
-// ---- self-signed certificates ----
+// ---- new certificates ----
 
-static int add_extension(X509 *certificate, int kind, const char *value) {
+// The clock of a peer may be behind.
+enum { BACKDATED_SECONDS = 300 };
+
+static int add_extension(X509 *certificate, X509 *issuer, int kind, const char *value) {
     X509V3_CTX context;
     X509V3_set_ctx_nodb(&context);
-    X509V3_set_ctx(&context, certificate, certificate, NULL, NULL, 0);
+    X509V3_set_ctx(&context, issuer, certificate, NULL, NULL, 0);
     X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &context, kind, value);
     int is_added = extension && X509_add_ext(certificate, extension, -1);
     X509_EXTENSION_free(extension);
@@ -124,7 +127,7 @@ static int add_hosts(X509 *certificate, const char *const *hosts, size_t count) 
     return is_good;
 }
 
-static int set_fields(X509 *certificate, EVP_PKEY *key, int64_t valid_seconds) {
+static int set_fields(X509 *certificate, EVP_PKEY *key, const char *common_name, int64_t valid_seconds) {
     unsigned char serial[16];
     if (RAND_bytes(serial, sizeof serial) != 1) return 0;
     serial[0] &= 0x7f;
@@ -133,11 +136,41 @@ static int set_fields(X509 *certificate, EVP_PKEY *key, int64_t valid_seconds) {
     BN_free(number);
     X509_NAME *name = X509_get_subject_name(certificate);
     return is_good && X509_set_version(certificate, X509_VERSION_3)
-           && X509_time_adj_ex(X509_getm_notBefore(certificate), 0, 0, NULL)
+           && X509_time_adj_ex(X509_getm_notBefore(certificate), 0, -BACKDATED_SECONDS, NULL)
            && X509_time_adj_ex(
                X509_getm_notAfter(certificate), (int)(valid_seconds / 86400), (long)(valid_seconds % 86400), NULL)
            && X509_NAME_add_entry_by_txt(name, "O", MBSTRING_ASC, (const unsigned char *)"moonraft", -1, -1, 0)
-           && X509_set_issuer_name(certificate, name) && X509_set_pubkey(certificate, key);
+           && (!*common_name
+               || X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_UTF8, (const unsigned char *)common_name, -1, -1, 0))
+           && X509_set_pubkey(certificate, key);
+}
+
+// A certificate that signs itself is an authority.
+static int sign(X509 *certificate, const char *usages, X509 *issuer, EVP_PKEY *issuer_key) {
+    int is_authority = issuer == certificate;
+    const char *key_usage =
+        is_authority ? "critical,digitalSignature,keyEncipherment,keyCertSign,cRLSign" : "critical,digitalSignature";
+    return X509_check_private_key(issuer, issuer_key) && X509_set_issuer_name(certificate, X509_get_subject_name(issuer))
+           && add_extension(certificate, issuer, NID_basic_constraints, is_authority ? "critical,CA:TRUE" : "CA:FALSE")
+           && add_extension(certificate, issuer, NID_key_usage, key_usage)
+           && add_extension(certificate, issuer, NID_ext_key_usage, usages)
+           && add_extension(certificate, issuer, NID_subject_key_identifier, "hash")
+           && (is_authority || add_extension(certificate, issuer, NID_authority_key_identifier, "keyid,issuer"))
+           && X509_sign(certificate, issuer_key, EVP_sha256());
+}
+
+static int sign_by(X509 *certificate, const char *usages, struct ctls_bytes issuer_pem, struct ctls_bytes key_pem) {
+    BIO *issuer_text = reader(issuer_pem);
+    BIO *key_text = reader(key_pem);
+    X509 *issuer = issuer_text ? PEM_read_bio_X509(issuer_text, NULL, NULL, NULL) : NULL;
+    // The empty passphrase keeps OpenSSL from asking on the terminal.
+    EVP_PKEY *key = key_text ? PEM_read_bio_PrivateKey(key_text, NULL, NULL, "") : NULL;
+    int is_signed = issuer && key && sign(certificate, usages, issuer, key);
+    EVP_PKEY_free(key);
+    X509_free(issuer);
+    BIO_free(key_text);
+    BIO_free(issuer_text);
+    return is_signed;
 }
 
 static char *text_of(BIO *bio) {
@@ -146,19 +179,18 @@ static char *text_of(BIO *bio) {
     return count > 0 ? strndup(bytes, (size_t)count) : NULL;
 }
 
-int ctls_make_self_signed(
-    const char *const *hosts, size_t host_count, int64_t valid_seconds, char **certificate, char **key, char *message) {
+int ctls_make_certificate(
+    const char *common_name, const char *const *hosts, size_t host_count, const char *usages, int64_t valid_seconds,
+    struct ctls_bytes issuer, struct ctls_bytes issuer_key, char **certificate, char **key, char *message) {
     *certificate = NULL;
     *key = NULL;
     EVP_PKEY *made = EVP_EC_gen("P-256");
     X509 *x509 = X509_new();
     BIO *certificate_text = BIO_new(BIO_s_mem());
     BIO *key_text = BIO_new(BIO_s_mem());
-    int is_good = made && x509 && certificate_text && key_text && set_fields(x509, made, valid_seconds)
-                  && add_extension(x509, NID_basic_constraints, "critical,CA:TRUE")
-                  && add_extension(x509, NID_key_usage, "critical,digitalSignature,keyEncipherment,keyCertSign,cRLSign")
-                  && add_extension(x509, NID_ext_key_usage, "serverAuth,clientAuth")
-                  && add_hosts(x509, hosts, host_count) && X509_sign(x509, made, EVP_sha256())
+    int is_good = made && x509 && certificate_text && key_text && set_fields(x509, made, common_name, valid_seconds)
+                  && add_hosts(x509, hosts, host_count)
+                  && (issuer.count > 0 ? sign_by(x509, usages, issuer, issuer_key) : sign(x509, usages, x509, made))
                   && PEM_write_bio_X509(certificate_text, x509)
                   && PEM_write_bio_PrivateKey(key_text, made, NULL, NULL, 0, NULL, NULL);
     if (is_good) {

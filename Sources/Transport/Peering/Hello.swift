@@ -199,6 +199,7 @@ extension PeerInfo {
         wanted.size = Int(clamping: hello.wantedSize)
         wanted.digest = hello.wantedDigest
         isStopping = hello.isStopping
+        stoppedVoters = hello.stoppedVoters.map { MemberID($0) }
         standing.activeVoters = Int(clamping: hello.activeVoters)
         standing.concession = Standing.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
         standing.isUnused = hello.isUnused
@@ -216,6 +217,7 @@ extension PeerInfo {
         hello.wantedSize = UInt64(wanted.size)
         hello.wantedDigest = wanted.digest
         hello.isStopping = isStopping
+        hello.stoppedVoters = stoppedVoters.map(\.rawValue)
         hello.activeVoters = UInt64(standing.activeVoters)
         hello.concession = UInt32(standing.concession.rawValue)
         hello.isUnused = standing.isUnused

@@ -1,4 +1,5 @@
 import Foundation
+import Logging
 import Moonraft
 import MoonraftTesting
 import Subprocess
@@ -29,14 +30,15 @@ func withCluster(
 
 /// A client that begins with the first endpoint, and notices silence soon.
 func makeClient(
-    _ endpoints: [Endpoint], _ change: (inout ClientConfiguration) -> Void = { _ in }
+    _ endpoints: [Endpoint], logger: Logger = Logger(label: "test"),
+    _ change: (inout ClientConfiguration) -> Void = { _ in }
 ) throws -> MoonraftClient {
     var configuration = ClientConfiguration(endpoints: endpoints)
     configuration.shufflesEndpoints = false
     configuration.keepaliveTime = .milliseconds(500)
     configuration.keepaliveTimeout = .seconds(2)
     change(&configuration)
-    return try MoonraftClient(configuration: configuration)
+    return try MoonraftClient(configuration: configuration, logger: logger)
 }
 
 @discardableResult
@@ -61,6 +63,7 @@ final class Log<Entry: Sendable>: Sendable {
 
     var entries: [Entry] { storage.withLock { $0 } }
 
+    var last: Entry? { storage.withLock { $0.last } }
     func add(_ entry: Entry) { storage.withLock { $0.append(entry) } }
 }
 

@@ -128,9 +128,28 @@ def test_members_that_are_stopped_before_the_size_shrinks_keep_the_quorum_until_
     for pod in pods[1:3]:
         pod.spawn()
     pods.settle(3)
-    for pod in pods[:3]:
-        pod.signal(signal.SIGTERM)
-    assert [pod.process.wait(15) for pod in pods[:3]] == [0, 0, 0], "a whole cluster stops at once"
+
+
+@pytest.mark.parametrize("size, order", [(1, (0, 1, 2)), (1, (2, "gone", 1, 0)), (2, (1, "gone", 0, 2)), (3, (2, 1, 0))], ids=str)
+def test_a_release_that_stops_all_members_and_brings_back_the_first_ones_keeps_the_data(pods, tmp_path, size, order):
+    """As `helm rollback` does. A pod that is terminating never gets the new file."""
+    wait = 'stop-wait = "2m"'
+    pods.form(3, wait)
+    put(pods[0])
+    for previous, step in zip((None, *order), order):
+        pods[previous].process.wait(30) if step == "gone" else pods[step].signal(signal.SIGTERM)
+    pods.configure(size, wait, file=tmp_path / "next.toml")
+    old = {pod.name: pod.process for pod in pods[:3]}
+
+    def are_replaced():
+        for pod in pods[:size]:
+            if pod.process is old[pod.name] and not pod.alive():
+                pod.config = tmp_path / "next.toml"
+                pod.spawn()
+        return all(process.poll() == 0 for process in old.values()) and all(pod.alive() for pod in pods[:size])
+    eventually(are_replaced, 60)
+    pods.settle(size)
+    assert has_data(pods[0])
 
 
 def test_the_certificate_of_one_member_cannot_claim_the_place_of_another(pods):

@@ -30,7 +30,7 @@ def assert_policies_hold(member, mark):
         assert failure(guest.put, b"/policy/json/bad", b"no json")[0] == "INVALID_ARGUMENT"
         assert failure(guest.range, b"/policy/hidden/a") == failure(guest.range, b"/elsewhere") == DENIED
         guest.put(b"/policy/few/1"), guest.put(b"/policy/few/2")
-        assert failure(guest.put, b"/policy/few/3")[0] == "RESOURCE_EXHAUSTED"
+        assert failure(guest.put, b"/policy/few/3")[0] == "FAILED_PRECONDITION"
         assert failure(stranger.range, b"/policy/few/1") == DENIED
 
 

@@ -26,8 +26,9 @@ function M.admit_mutate(req)
   for _, op in req:ops() do
     for pair in op:deleted("/items/") do
       if pair.value == "rejected" then return false, "this item stays" end
+      if pair.value == "moves" then kv.put("/index/forbidden", "") end
       while pair.value == "endless" do end
-      change = change - 1
+      if pair.value == "counted" then add(-1) else change = change - 1 end
     end
     if op.kind == "put" and op:within("/items/") and op:will_run() and not op:previous() then change = change + 1 end
     if op.value == "indexed" then op:put("/index" .. op.key, "", { lease = op.lease }) end
@@ -43,7 +44,6 @@ function M.procedures.sum(args)
 end
 function M.jobs.recount(run)
   kv.put("/count", kv.count{ prefix = "/items/" })
-  kv.put("/index/missed", #run.missed)
 end
 return M
 """
@@ -53,10 +53,11 @@ writes = ["/count", "/index/", "/charged"]
 priority = 1
 match.prefixes = ["/items/"]
 procedures = { attach = {}, sum = {} }
-jobs.recount.repairs = true
+jobs.recount.repairs = "all"
 """
 FEE = """
 return { admit_mutate = function(req)
+  for _, op in req:ops() do if op.key == "/index/forbidden" then return false, "not this key" end end
   if req.key == "/items/paid" then kv.put("/charged", tonumber((kv.get("/charged") or { value = 0 }).value) + 1) end
 end }
 """
@@ -69,7 +70,7 @@ def cluster(tmp_path_factory, binary):
     plugins = Plugins(directory)
     plugins.write("count", ["admit_mutate"], COUNT, COUNT_MANIFEST)
     plugins.write("fee", ["admit_mutate"], FEE, 'capabilities = ["kv.read"]\nwrites = ["/charged"]\npriority = 2\n')
-    config = plugins.bind('[[plugin]]\nname = "count"\n[[plugin]]\nname = "fee"\nmatch.prefixes = ["/items/paid"]\n')
+    config = plugins.bind('[[plugin]]\nname = "count"\n[[plugin]]\nname = "fee"\nmatch.prefixes = ["/items/paid", "/index/forbidden"]\n')
     with Cluster(directory / "members", 3, [*FLAGS, *accounts.FLAGS, "--config", str(config)], token="ending") as made:
         root = made.start().wait_leader().client
         for name in ("ann", "bob", "carl"):
@@ -119,7 +120,7 @@ def test_a_large_lease_shows_its_own_keys_and_not_those_between_them(follower, e
     client.put(b"/items/large/0700-stays")
     for start in range(0, 1500, 100):
         client.keep_alive(lease)
-        client.txn([], [put_op(b"/items/large/%04d" % n, lease=lease) for n in range(start, start + 100)])
+        client.txn([], [put_op(b"/items/large/%04d" % n, b"counted", lease=lease) for n in range(start, start + 100)])
     if end == "revocation":
         client.revoke(lease)
     eventually(lambda: client.prefix(b"/items/large/", count_only=True).count == 1, 30)
@@ -145,7 +146,7 @@ def test_no_script_stops_an_expiry_and_a_job_makes_good_what_it_has_missed(clust
     assert "keys have ended without the writes of a plugin" in follower.log_text()
 
     assert moonctl(cluster, "plugin", "run", "count/recount") == "Run 1 is done after 1 step.\n"
-    assert excess(client) == 0 and client.get(b"/index/missed").value == b"2"
+    assert excess(client) == 0
     assert "missed" not in moonctl(cluster, "plugin", "status")
 
 
@@ -166,6 +167,22 @@ def test_a_procedure_cannot_attach_a_key_to_the_lease_of_another_user(follower):
         assert failure(call, bob, "count/attach", {"lease": lease}) == DENIED
         call(ann, "count/attach", {"lease": lease})
         ann.revoke(lease)
+
+
+def test_a_caller_of_a_procedure_cannot_revoke_the_lease_of_another_caller(follower):
+    with sign_in(follower.address, "ann") as ann, sign_in(follower.address, "bob") as bob:
+        lease = follower.client.grant(600, 4712).ID
+        call(ann, "count/attach", {"lease": lease})
+        assert failure(bob.revoke, lease) == DENIED and failure(bob.leases) == DENIED
+        ann.revoke(lease)
+
+
+def test_an_expiry_adds_no_write_that_another_plugin_rejects(cluster, follower):
+    client = follower.client
+    client.put(b"/items/moving", b"moves", lease=client.grant(2).ID)
+    eventually(lambda: not client.get(b"/items/moving"), 30)
+    assert not client.get(b"/index/forbidden") and excess(client) == 1
+    moonctl(cluster, "plugin", "run", "count/recount")
 
 
 def test_a_user_without_permissions_cannot_keep_its_lock(follower):

@@ -15,7 +15,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, ctl, leader_and_followers
 from cookbook import install
-from harness import SERVER_BINARY, eventually, moonctl_binary, put_op, run
+from harness import ROOT, SERVER_BINARY, eventually, moonctl_binary, put_op, run
 from plugin_files import Plugins
 from procedures import call, concurrently, contents
 
@@ -129,6 +129,25 @@ jobs = { migrate = { start = "activation" }, stuck = {} }
 """
 
 
+def test_the_bin_recovers_each_missed_expiry_and_reports_those_that_are_compacted(cluster, client, tmp_path):
+    def miss(name, count):
+        for number in range(count):
+            client.put(b"/sessions/%s-%d" % (name, number), b"v", lease=client.grant(2).ID)
+        eventually(lambda: not contents(client, b"/sessions/"), 60)
+
+    bindings = install(tmp_path, ["A bin for expired keys"])
+    full = tmp_path / "full.toml"
+    full.write_text(bindings.read_text() + '[[plugin]]\nname = "quota"\nconfig.rules = [{ prefix = "/bin/", keys = 0 }]\n')
+    activate(cluster, tmp_path / "plugins/bin", ROOT / "plugins/quota", bindings=full)
+    miss(b"compacted", 2)
+    client.compact(client.revision())
+    miss(b"kept", 120)
+    activate(cluster, tmp_path / "plugins/bin", bindings=bindings)
+    recovery = moonctl(cluster, "plugin", "run", "bin/recover", check=False)
+    assert recovery.returncode == 1 and recovery.stdout.startswith("2 missed ends up to revision")
+    assert len(contents(client, b"/bin/")) == 120 and "missed" not in moonctl(cluster, "plugin", "status").stdout
+
+
 class TestTools:
     @pytest.fixture(scope="class", autouse=True)
     def packages(self, cluster, tmp_path_factory):
@@ -138,6 +157,10 @@ class TestTools:
         (made[1] / "plugin.toml").write_text('name = "money"\nversion = "1.0.0"\napi = "1"\nlibrary = true\n')
         activate(cluster, *made)
         return made
+
+    def test_a_library_passes_the_check_and_has_no_binding(self, cluster, packages):
+        run([SERVER_BINARY, "plugin", "check", *packages])
+        assert "money" not in moonctl(cluster, "plugin", "bound").stdout
 
     def test_a_job_knows_the_versions_between_which_it_migrates(self, cluster, client, packages):
         eventually(lambda: contents(client, b"/tools/migrated") == {"/tools/migrated": "nothing to 1.0.0"}, 30)
@@ -171,7 +194,7 @@ class TestTools:
     def test_the_status_and_the_metrics_count_calls_and_name_the_key_of_a_conflict(self, cluster):
         concurrently(cluster, lambda client, _: [call(client, "tools/add", {"by": 1}) for _ in range(10)], 12)
         status = " ".join(moonctl(cluster, "plugin", "status").stdout.split())
-        assert re.search(r'tools/add: Last success \S+ 120 calls, 0 failures\. \d+ conflicts?, one of the last at "/tools/sum"', status)
+        assert re.search(r'tools/add: Last success \S+ Since the members started: 120 calls, 0 failures\. \d+ conflicts?, one of the last at "/tools/sum"', status)
         page = urllib.request.urlopen(cluster.list()[0].url + "/metrics", timeout=30).read().decode()
         assert re.search(r'^moonraft_plugin_script_calls_total\{.*"add".*\} 40$', page, re.M)
 
@@ -188,7 +211,12 @@ class TestTools:
               p:write{ rpc = "lease_revoke", lease = 2 }
               print("expired:", #p:advance(11))
               t.equal({ p:kv_get("/bin/sessions/expired") or false, p:kv_get("/bin/sessions/revoked") or false }, { "v", false })
-              t.equal(p:job("recover").steps, 1)
+              p:write{ rpc = "lease_grant", lease = 3, ttl = 10 }
+              p:write{ rpc = "put", key = "/sessions/missed", value = "m", lease = 3 }
+              p:advance(11, { missed = true })
+              t.equal(p:kv_get("/bin/sessions/missed"), nil)
+              t.allowed(p:job("recover"))
+              t.equal(p:kv_get("/bin/sessions/missed"), "m")
             end)
             """)
         assert re.search(r"\| expired:\s1", run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/bin"]).stdout)

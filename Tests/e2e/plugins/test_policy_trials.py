@@ -105,11 +105,9 @@ def test_warnings_reach_the_user(server, client):
     # Go clients fail a call whose trailers have a line break.
     assert run([*moonctl, "put", "/warn/hint", "v"]).stderr == "Warning: plugin hint: Gr\u00f6\u00dfe 100%\nplease\n"
     assert run([ETCDCTL_35, "--endpoints", server.address, "put", "/warn/hint", "v"]).stdout == "OK\n"
-    # etcdctl does not look at the warning of a request, but it shows the state of a member.
-    for ctl in (moonctl, [ETCDCTL_35, "--endpoints", server.address]):
-        status = json.loads(run([*ctl, "endpoint", "status", "-w", "json"]).stdout)[0]["Status"]
-        assert status["errors"] == ["plugin small warns: larger than 8 bytes (1 so far)"]
-        assert "plugin small warns" in run([*ctl, "endpoint", "status", "-w", "table"]).stdout
+    # Cluster API and k3s take a member with an error in its status for sick.
+    assert "errors" not in json.loads(run([*moonctl, "endpoint", "status", "-w", "json"]).stdout)[0]["Status"]
+    assert "plugin small warns: larger than 8 bytes" in run([*moonctl, "plugin", "status"]).stdout
 
 
 def test_conditions_warn_too(server, client):
@@ -120,7 +118,7 @@ def test_conditions_warn_too(server, client):
     assert run([ETCDCTL_35, "--endpoints", server.address, "put", "/room/c", "v"]).stdout == "OK\n"
     _, _, headers = ask(server, "/v3/kv/put", {"key": b64("/room/d")})
     assert headers["Grpc-Trailer-moonraft-plugin-warning"] == "room: Gr%C3%B6%C3%9Fe 100%25%0Aplease"
-    assert "plugin room warns: Gr" in run([*moonctl, "endpoint", "status", "-w", "json"]).stdout
+    assert "plugin room warns: Gr" in run([*moonctl, "plugin", "status"]).stdout
 
 
 def test_the_shadow_is_compared(server, client):

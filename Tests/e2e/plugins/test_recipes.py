@@ -99,7 +99,7 @@ def test_quota_for_each_tenant(cluster):
         member.client.txn(success=[put_op(b"%s%d" % (team.encode(), number)) for number in range(100)])
         for other in members:
             assert failure(other.client.put, team.encode() + b"more") == (
-                "RESOURCE_EXHAUSTED", 'plugin quota: at most 100 keys below "%s"' % team)
+                "FAILED_PRECONDITION", 'plugin quota: at most 100 keys below "%s"' % team)
             other.client.put(team.encode() + b"0", b"changed")
 
 
@@ -265,7 +265,7 @@ def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):
             member.client.put(key, b"x" * (size - len(key)), timeout=30)
             return "done"
         except grpc.RpcError as error:
-            return without_id(error.details()) if error.code().name == "RESOURCE_EXHAUSTED" else None
+            return without_id(error.details()) if error.code().name == "FAILED_PRECONDITION" else None
 
     members = cluster.serving()
     leader = cluster.wait_leader()

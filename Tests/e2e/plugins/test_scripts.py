@@ -4,6 +4,7 @@ Method: one cluster runs the plugins below. The last tests kill leaders, and run
 """
 
 import json
+import random
 import threading
 import time
 import urllib.request
@@ -260,11 +261,11 @@ def test_a_conflict_that_outlasts_the_deadline_names_the_plugin(cluster):
     for thread in threads:
         thread.start()
     try:
-        # On a busy machine, an attempt can win, or be on its way when the deadline passes.
+        # The third attempt would hold the writers back. An earlier one can win, or be on its way when the deadline passes.
         def outcome():
             leader.client.delete(b"/tools/slow")
             try:
-                call(followers[0].client, "tools/slow", timeout=3)
+                call(followers[0].client, "tools/slow", timeout=random.uniform(0.2, 0.5))
             except grpc.RpcError as error:
                 return error.code().name == "ABORTED" and error.details()
         assert eventually(outcome, 90) == (
@@ -339,7 +340,7 @@ def test_the_status_lists_procedures_and_timers(cluster):
     def status():
         return ctl(cluster, "plugin", "status", tool=moonctl_binary()).stdout
     eventually(lambda: "timer tools/tick: Due 20" in status())
-    assert status().count("procedure tools/add: Adds one.\n") == 1
+    assert status().count("procedure tools/add: Adds one. ") == 1
 
 
 # Faults

@@ -4,14 +4,19 @@ test("a prefix has a number of keys", function(t)
   local p = t.plugin{ config = { rules = { { prefix = "/a/", keys = 2 } } }, kv = { ["/a/1"] = "x" } }
   t.allowed(p:admit_validate(put("/a/2")))
   p:kv_put("/a/2", "x")
-  t.denied(p:admit_validate(put("/a/3")), "resource_exhausted", 'at most 2 keys below "/a/"')
+  t.denied(p:admit_validate(put("/a/3")), "failed_precondition", 'at most 2 keys below "/a/"')
   t.allowed(p:admit_validate(put("/a/2", "new")), "an existing key can change")
   t.allowed(p:admit_validate(put("/b/3")))
 end)
 
+test("the code of a rejection can be chosen", function(t)
+  local p = t.plugin{ config = { code = "resource_exhausted", rules = { { prefix = "/a/", keys = 0 } } } }
+  t.denied(p:admit_validate(put("/a/1")), "resource_exhausted")
+end)
+
 test("each team has a limit of its own", function(t)
   local p = t.plugin{ config = { rules = { { prefix = "/teams/", each = true, keys = 1 } } }, kv = { ["/teams/x/1"] = "" } }
-  t.denied(p:admit_validate(put("/teams/x/2")), "resource_exhausted", '"/teams/x/"')
+  t.denied(p:admit_validate(put("/teams/x/2")), "failed_precondition", '"/teams/x/"')
   t.allowed(p:admit_validate(put("/teams/y/1")))
   t.allowed(p:admit_validate(put("/teams/readme")), "a key in no folder counts for no team")
 end)
@@ -19,7 +24,7 @@ end)
 test("bytes of keys and values", function(t)
   local p = t.plugin{ config = { rules = { { prefix = "", bytes = "10B" } } } }
   t.allowed(p:admit_validate(put("/a", "12345678")))
-  t.denied(p:admit_validate(put("/a", "123456789")), "resource_exhausted", "at most 10 bytes")
+  t.denied(p:admit_validate(put("/a", "123456789")), "failed_precondition", "at most 10 bytes")
 end)
 
 test("a transaction counts as a whole", function(t)
@@ -27,7 +32,7 @@ test("a transaction counts as a whole", function(t)
   local function ops(...) return { rpc = "txn", ops = { ... } } end
   local one, two = { kind = "put", path = "success.0", key = "/a/1" }, { kind = "put", path = "success.1", key = "/a/2" }
   t.allowed(p:admit_validate(ops(one)))
-  t.denied(p:admit_validate(ops(one, two)), "resource_exhausted")
+  t.denied(p:admit_validate(ops(one, two)), "failed_precondition")
 end)
 
 test("a rule needs a limit", function(t)

@@ -1,3 +1,6 @@
+import NIOCore
+import NIOPosix
+
 /// Where a client connects, as whom, and how long it waits.
 public struct ClientConfiguration: Sendable {
     /// The members. The client uses one at a time: it begins with a random one and goes on to the next after a failure.
@@ -19,6 +22,19 @@ public struct ClientConfiguration: Sendable {
     /// Whether a request goes on trying until its timeout while no member accepts a connection. If TLS fails
     /// at all endpoints, that is reported at once.
     public var waitsForConnection = true
+    /// How long watches, caches, leases and registrations go on trying after credentials that used to work have begun to
+    /// fail. Their scopes then throw `unauthenticated`.
+    public var credentialsGracePeriod = Duration.seconds(60)
+    /// How often a cache confirms that it is current. Each time costs one read. See ``Cache/age``.
+    public var cacheCheckInterval = Duration.seconds(5)
+    /// How often the client reads the member list, to use the addresses that the voters advertise. It tries ``endpoints``
+    /// after those. Nil for never, which is right behind a load balancer or a port forwarding.
+    public var endpointSyncInterval: Duration?
+    /// A prefix that the client adds to every key that it sends, and removes from every key that it receives. It applies to
+    /// watches, locks, elections and services too, but not to permissions or procedures.
+    public var namespace: Key = ""
+    /// Runs the connections. It must be a group of NIOPosix, or one of its event loops.
+    public var eventLoopGroup: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
 
     /// A command line client uses the endpoints in the order of its flag.
     package var shufflesEndpoints = true
@@ -42,9 +58,15 @@ public struct ClientConfiguration: Sendable {
 
     func validate() throws(MoonraftError) {
         if endpoints.isEmpty { throw MoonraftError(.invalidArgument, "a client needs at least one endpoint") }
-        let times = [requestTimeout, connectTimeout, keepaliveTime, keepaliveTimeout]
+        let times = [
+            requestTimeout, connectTimeout, keepaliveTime, keepaliveTimeout, cacheCheckInterval,
+            endpointSyncInterval ?? .maxWait,
+        ]
         guard times.allSatisfy({ $0 > .zero && $0 <= .maxWait }) else {
             throw MoonraftError(.invalidArgument, "the times of a client must be positive and at most ten years")
+        }
+        guard ClientBootstrap(validatingGroup: eventLoopGroup) != nil else {
+            throw MoonraftError(.invalidArgument, "the event loop group is not one of NIOPosix")
         }
         if tls != nil, let plain = endpoints.first(where: { !$0.usesTLS(hasOptions: true) }) {
             throw MoonraftError(.invalidArgument, "there are TLS options, but the endpoint \(plain) is not encrypted")

@@ -3,7 +3,7 @@
 /// Printing a value never shows its secret.
 public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable {
     package enum Kind: Sendable {
-        case password(user: String, password: String)
+        case password(user: String, provider: @Sendable () async throws -> String)
         case token(String)
         case provider(@Sendable () async throws -> String)
     }
@@ -12,13 +12,22 @@ public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable 
 
     /// Logs in, and logs in again whenever a member rejects the token. It also works while authentication is off.
     public static func password(user: String, password: String) -> Credentials {
-        Credentials(kind: .password(user: user, password: password))
+        passwordProvider(user: user) { password }
+    }
+
+    /// Like ``password(user:password:)``, but asks `provider` before each login. So the password can change while the client
+    /// runs, for example in a mounted file. A call of the provider is cancelled after the request timeout.
+    public static func passwordProvider(user: String, _ provider: @escaping @Sendable () async throws -> String)
+        -> Credentials
+    {
+        Credentials(kind: .password(user: user, provider: provider))
     }
 
     /// Sends a token that somebody else has issued, for example a JWT.
     public static func token(_ token: String) -> Credentials { Credentials(kind: .token(token)) }
 
-    /// Asks `provider` for a token before the first request, and whenever a member rejects the last one.
+    /// Asks `provider` for a token before the first request, and whenever a member rejects the last one. A call of the
+    /// provider is cancelled after the request timeout.
     public static func tokenProvider(_ provider: @escaping @Sendable () async throws -> String) -> Credentials {
         Credentials(kind: .provider(provider))
     }

@@ -25,7 +25,8 @@ public struct TLSOptions: Sendable {
         public var customMirror: Mirror { Mirror(self, children: ["certificateChain": certificateChain]) }
     }
 
-    /// The authorities that sign the certificates of members. Nil stands for those of the system.
+    /// The authorities that sign the certificates of members, whether roots or intermediates, or these certificates themselves.
+    /// Nil stands for those of the system.
     public var trustRoots: Source?
     /// Nil for no client certificate.
     public var identity: Identity?

@@ -27,6 +27,8 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     package var requestID: String?
     /// For a missed deadline: the failure of the attempt before, with its endpoint.
     package var cause: String?
+    /// Whether credentials that used to work have failed, and are within their grace period.
+    var isWithinGracePeriod = false
 
     package init(_ code: StatusCode, _ message: String, origin: Origin = .sent) {
         self.code = code
@@ -114,7 +116,9 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     }
 
     /// Whether the same request may succeed later.
-    package var isTransient: Bool {
+    package var isTransient: Bool { isWithinGracePeriod || isUnavailable }
+
+    private var isUnavailable: Bool {
         switch kind {
         case .unsent: origin == .connect || origin == .tls || code == .deadlineExceeded || code == .unavailable
         case .noLeader, .wrongMember, .overloaded, .interrupted: true
@@ -142,7 +146,7 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
         if origin == .closed { return .closed }
         if origin == .tls { return .tls }
         if kind == .interrupted, isWrite { return .outcomeUnknown }
-        if isTransient { return .unavailable }
+        if isUnavailable { return .unavailable }
         return switch (reason, code) {
         case (.compacted, _): .compacted
         case (.futureRevision, _): .futureRevision

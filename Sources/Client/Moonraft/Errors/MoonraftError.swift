@@ -84,7 +84,9 @@ public struct MoonraftError: Error, Sendable, CustomStringConvertible {
     public var description: String { "\(code): \(message)" }
 
     /// Whether the cluster may serve the same request later.
-    var isTransient: Bool { code == .unavailable || code == .outcomeUnknown || code == .tls }
+    var isTransient: Bool {
+        code == .unavailable || code == .outcomeUnknown || code == .tls || callError?.isWithinGracePeriod == true
+    }
 }
 
 extension MoonraftError: LocalizedError {

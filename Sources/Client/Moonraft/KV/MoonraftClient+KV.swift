@@ -12,11 +12,6 @@ extension MoonraftClient {
         try await read(.init(.key(key), at: revision, consistency)).kvs.first.map(KeyValue.init)
     }
 
-    /// Reads one key whose value is JSON; nil if it does not exist.
-    public func get<Decoded: Decodable>(_ key: Key, as type: Decoded.Type) async throws -> Decoded? {
-        try await get(key)?.value.decode(type, of: key)
-    }
-
     /// The number of keys in a range.
     public func count(
         _ range: KeyRange, at revision: Revision? = nil, consistency: Consistency = .linearizable
@@ -57,15 +52,10 @@ extension MoonraftClient {
         try await perform(.put, Put(key, value, lease: lease).request)
     }
 
-    /// Sets a key to the JSON text of `value`.
-    @discardableResult
-    public func put(_ key: Key, json value: some Encodable, lease: LeaseID? = nil) async throws -> Revision {
-        try await put(key, .json(value), lease: lease)
-    }
-
     /// Sets the value of a key, which is deleted after `ttl`. Each call grants a lease.
     @discardableResult
-    public func put(_ key: Key, _ value: Value, ttl: Duration) async throws -> Revision {
+    public func put(_ key: some KeyConvertible, _ value: some ValueConvertible, ttl: Duration) async throws -> Revision
+    {
         try await put(key, value, lease: leases.grant(ttl: ttl))
     }
 
@@ -79,10 +69,6 @@ extension MoonraftClient {
     public func replace(_ old: KeyValue, with value: Value) async throws -> Bool {
         try await transaction(if: .unchanged(old)) { Put(old.key, value, lease: old.lease) }.succeeded
     }
-
-    /// Deletes one key, and returns whether it existed.
-    @discardableResult
-    public func delete(_ key: Key) async throws -> Bool { try await delete(.key(key)) > 0 }
 
     /// Deletes the keys of a range at one revision, and returns their number.
     ///

@@ -15,6 +15,20 @@ public struct KeyValue: Sendable, Hashable {
     /// The lease at whose end the key is deleted.
     public let lease: LeaseID?
 
+    /// Creates a pair, for example in a fake ``KeyValueStore``.
+    public init(
+        key: Key, value: Value, createRevision: Revision = Revision(1), modRevision: Revision = Revision(1),
+        version: Int64 = 1,
+        lease: LeaseID? = nil
+    ) {
+        self.key = key
+        self.value = value
+        self.createRevision = createRevision
+        self.modRevision = modRevision
+        self.version = version
+        self.lease = lease
+    }
+
     package var message: Mvccpb_KeyValue {
         .with {
             $0.key = key.bytes

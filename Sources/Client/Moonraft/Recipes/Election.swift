@@ -47,7 +47,7 @@ extension MoonraftClient {
     /// candidate.
     public func withLeaderUpdates<Output>(
         of election: Key, isolation: isolated (any Actor)? = #isolation,
-        _ body: (Updates<KeyValue?>) async throws -> Output
+        @_implicitSelfCapture _ body: @escaping (Updates<KeyValue?>) async throws -> Output
     ) async throws -> Output {
         try await withCache(of: .prefix(election + "/")) { cache in
             try await body(Updates(of: cache) { $0.keyValues.values.leader(of: election) })

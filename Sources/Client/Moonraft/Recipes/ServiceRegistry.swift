@@ -83,7 +83,7 @@ extension MoonraftClient {
     /// Follows the instances of a service while `body` runs. The sequence has each new list, sorted by address.
     public func withInstanceUpdates<Output>(
         of service: Key, isolation: isolated (any Actor)? = #isolation,
-        _ body: (Updates<[ServiceInstance]>) async throws -> Output
+        @_implicitSelfCapture _ body: @escaping (Updates<[ServiceInstance]>) async throws -> Output
     ) async throws -> Output {
         try await withCache(of: .prefix(service + "/")) { cache in
             try await body(Updates(of: cache) { $0.keyValues.values.instances })

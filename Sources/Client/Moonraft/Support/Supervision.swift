@@ -20,6 +20,19 @@ package func supervise<Output: Sendable>(
     }
 }
 
+/// Like ``supervise(_:by:)``, for a body that shares state with its caller.
+func superviseInPlace<Output>(
+    isolation: isolated (any Actor)? = #isolation, _ body: @escaping () async throws -> Output,
+    by supervisor: @escaping @Sendable () async throws -> Void
+) async throws -> Output {
+    // The child task owns both while its parent waits. A closure of an actor still runs on that actor.
+    nonisolated(unsafe) let body = body
+    nonisolated(unsafe) var output: Output?
+    try await supervise({ output = try await body() }, by: supervisor)
+    guard let output else { preconditionFailure("a supervised body has returned without its output") }
+    return output
+}
+
 /// Runs `work` in a child task while `body` runs in the caller's, and cancels the child afterwards.
 package func inBackground<Output>(
     isolation: isolated (any Actor)? = #isolation, _ work: @escaping @Sendable () async -> Void,

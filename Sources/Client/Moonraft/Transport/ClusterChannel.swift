@@ -1,3 +1,4 @@
+import AsyncAlgorithms
 import Logging
 import MoonraftWire
 import NIOCore
@@ -13,6 +14,8 @@ package final class ClusterChannel: Sendable {
         /// If false, only a rejected token leads to another attempt.
         package var retries = true
         package var headers: [(name: String, value: String)] = []
+        /// Further requests of a stream that stays open.
+        var laterRequests: AsyncChannel<ByteBuffer>?
 
         package init(timeout: Duration?) { self.timeout = timeout }
     }
@@ -26,13 +29,19 @@ package final class ClusterChannel: Sendable {
 
     package let configuration: ClientConfiguration
     package let logger: Logger
+    let namespace: Namespace
     private let pool: ConnectionPool
-    private let tokens = TokenStore()
+    let tokens = TokenStore()
 
     package init(_ configuration: ClientConfiguration, logger: Logger) {
         self.configuration = configuration
         self.logger = logger
+        namespace = Namespace(prefix: configuration.namespace)
         pool = ConnectionPool(configuration, logger: logger)
+        guard let interval = configuration.endpointSyncInterval else { return }
+        Task { [weak self] in
+            while await self?.syncEndpoints() == true { try await Task.sleep(for: interval) }
+        }
     }
 
     deinit { pool.close() }
@@ -42,6 +51,7 @@ package final class ClusterChannel: Sendable {
         var configuration = configuration
         configuration.endpoints = [endpoint]
         configuration.waitsForConnection = false
+        configuration.endpointSyncInterval = nil
         let channel = ClusterChannel(configuration, logger: logger)
         channel.tokens.adopt(from: tokens)
         return channel
@@ -49,6 +59,10 @@ package final class ClusterChannel: Sendable {
 
     /// The endpoint of the last connection.
     package var currentEndpoint: Endpoint? { pool.current?.endpoint }
+
+    package var currentEventLoop: (any EventLoop)? { pool.current?.eventLoop }
+    /// The configured endpoints, and those from the member list.
+    package var endpointCount: Int { pool.endpointCount }
 
     /// Connects now, if there is no connection. It tries each endpoint once.
     package func connect(timeout: Duration) async throws(CallError) {
@@ -61,6 +75,24 @@ package final class ClusterChannel: Sendable {
     /// Ends all calls, and rejects new ones.
     package func close() { pool.close() }
 
+    /// Gives the pool the addresses of the voters. Returns false once the client is closed.
+    private func syncEndpoints() async -> Bool {
+        do throws(CallError) {
+            let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = true }
+            let list: Etcdserverpb_MemberListResponse = try await call(.memberList, request)
+            let advertised = list.members.filter { !$0.isLearner }.flatMap(\.clientUrls).compactMap {
+                try? Endpoint($0)
+            }
+            // A member list must not make a client send its credentials in plain text.
+            let needsTLS = configuration.endpoints.contains { $0.usesTLS(hasOptions: configuration.tls != nil) }
+            pool.prefer(advertised.filter { !needsTLS || $0.usesTLS(hasOptions: configuration.tls != nil) })
+        } catch {
+            if error.origin == .closed { return false }
+            logger.debug("cannot read the member list", metadata: ["reason": "\(error.message)"])
+        }
+        return true
+    }
+
     // MARK: Calls
 
     /// Sends one request and returns its only response.
@@ -68,7 +100,9 @@ package final class ClusterChannel: Sendable {
         _ method: Method, _ request: some SwiftProtobuf.Message, timeout: Duration? = nil
     ) async throws(CallError) -> Response {
         let options = Options(timeout: timeout ?? configuration.requestTimeout)
-        return try Response(decoding: await call(method.adjusted(for: request), request.encoded(), options).response)
+        let bytes = try await call(method.adjusted(for: request), namespace.adding(to: request).encoded(), options)
+            .response
+        return namespace.removing(from: try Response(decoding: bytes))
     }
 
     package func call(
@@ -77,7 +111,9 @@ package final class ClusterChannel: Sendable {
         var response: ByteBuffer?
         let completion: Completion
         do {
-            completion = try await attempts(method, request, options, isRepeatedAfterResponse: true) { response = $0 }
+            completion = try await Telemetry.observe(method, options) { options in
+                try await attempts(method, request, options, isRepeatedAfterResponse: true) { response = $0 }
+            }
         } catch {
             throw error as? CallError ?? .cancelled(.sent)
         }
@@ -96,7 +132,8 @@ package final class ClusterChannel: Sendable {
         _ method: Method, _ request: some SwiftProtobuf.Message, _ options: Options,
         receive: (ByteBuffer) async throws -> Void
     ) async throws {
-        _ = try await attempts(method, request.encoded(), options, isRepeatedAfterResponse: false, receive: receive)
+        _ = try await attempts(
+            method, namespace.adding(to: request).encoded(), options, isRepeatedAfterResponse: false, receive: receive)
     }
 
     private func attempts(
@@ -105,7 +142,7 @@ package final class ClusterChannel: Sendable {
     ) async throws -> Completion {
         let deadline = options.timeout?.fromNow
         var retry = RetryState(
-            effect: method.effect, endpointCount: configuration.endpoints.count,
+            effect: method.effect, endpointCount: endpointCount,
             waitsForConnection: configuration.waitsForConnection, canLogIn: canLogIn && method.needsToken)
         var backoff = JitteredBackoff()
         var cause: String?
@@ -114,22 +151,26 @@ package final class ClusterChannel: Sendable {
             var login: TokenStore.Login?
             var connection: Connection?
             var hasResponse = false
+            var token: String?
             do {
                 if Task.isCancelled { throw CallError.cancelled(.unsent) }
                 var headers = options.headers
                 if method.needsToken, let started = startLogin(timeout: options.timeout) {
                     login = started
-                    if let token = try await token(of: started, until: deadline) { headers.append(("token", token)) }
+                    token = try await self.token(of: started, until: deadline)
+                    if let token { headers.append(("token", token)) }
                 }
                 let open = try await pool.connection(until: deadline)
                 connection = open
                 let sentAt = ContinuousClock.now
                 if let deadline, sentAt >= deadline { throw CallError.deadlineExceeded(.unsent) }
                 let warnings = try await open.call(
-                    method, request, headers: headers, until: deadline, isLiftedByResponse: !options.limitsWholeStream
+                    method, request, headers: headers, until: deadline, isLiftedByResponse: !options.limitsWholeStream,
+                    laterRequests: options.laterRequests
                 ) {
                     try await receive($0)
                     if !hasResponse { pool.noteSuccess() }
+                    if !hasResponse, login != nil { tokens.noteSuccess() }
                     hasResponse = true
                 }
                 return Completion(warnings: warnings, sentAt: sentAt)
@@ -137,7 +178,7 @@ package final class ClusterChannel: Sendable {
                 if Task.isCancelled { throw CallError.cancelled(error.origin) }
                 // Other calls have taken the last streams of this connection.
                 if connection != nil, error.origin == .unsent, error.reason == .overloaded { continue }
-                let decision = retry.failed(with: error)
+                let decision = retry.failed(with: error, hadToken: token != nil)
                 if error.kind == .rejected { pool.noteSuccess() }
                 if decision.discardsToken, let login { tokens.discard(login) }
                 if decision.leavesMember, let connection { leave(connection, because: error) }
@@ -146,7 +187,11 @@ package final class ClusterChannel: Sendable {
                 // An earlier attempt may have taken effect.
                 if isInDoubt, error.origin == .unsent { error.origin = .sent }
                 if error.code == .deadlineExceeded { error.cause = error.cause ?? cause }
-                guard decision.retries, isAllowed, error.code != .deadlineExceeded else { throw error }
+                guard decision.retries, isAllowed, error.code != .deadlineExceeded else {
+                    if method.needsToken { applyGracePeriod(to: &error) }
+                    throw error
+                }
+                Telemetry.countRetry(of: method)
                 cause = connection.map { "\($0.endpoint): \(error.message)" } ?? error.message
                 if decision.discardsToken { continue }
                 try? await Task.sleep(until: min(backoff.next().fromNow, deadline ?? Duration.maxWait.fromNow))
@@ -159,67 +204,5 @@ package final class ClusterChannel: Sendable {
         logger.debug(
             "leaving a member", metadata: ["endpoint": "\(connection.endpoint)", "reason": "\(error.message)"])
         connection.retire()
-    }
-
-    // MARK: Authentication
-
-    /// Whether a rejected token can be replaced.
-    package var canLogIn: Bool {
-        switch configuration.credentials?.kind {
-        case .password, .provider: true
-        case .token, nil: false
-        }
-    }
-
-    /// The client's token; it logs in if it has none. Nil without credentials, and while authentication is off.
-    @discardableResult
-    package func token(timeout: Duration) async throws(CallError) -> String? {
-        guard let login = startLogin(timeout: timeout) else { return nil }
-        return try await token(of: login, until: timeout.fromNow)
-    }
-
-    private func token(of login: TokenStore.Login, until deadline: ContinuousClock.Instant?) async throws(CallError)
-        -> String?
-    {
-        // A moment longer, for the cause of a login that misses the same deadline.
-        switch await login.wait(until: deadline.map { $0 + .milliseconds(20) }) {
-        case .success(let token): return token
-        case nil: throw .interruptedWait
-        case .failure(var error):
-            // Whatever happened to the login, the caller's request has not left the client.
-            if error.kind == .interrupted { error.origin = .unsent }
-            throw error
-        }
-    }
-
-    private func startLogin(timeout: Duration?) -> TokenStore.Login? {
-        guard let credentials = configuration.credentials else { return nil }
-        return tokens.login { [self] in
-            switch credentials.kind {
-            case .token(let token): return .success(token)
-            case .provider(let provider):
-                do {
-                    return .success(try await provider())
-                } catch {
-                    return .failure(CallError(.unauthenticated, "the token provider failed: \(error)", origin: .unsent))
-                }
-            case .password(let user, let password):
-                return await logIn(user, password, timeout: timeout ?? configuration.requestTimeout)
-            }
-        }
-    }
-
-    private func logIn(_ user: String, _ password: String, timeout: Duration) async -> Result<String?, CallError> {
-        let request = Etcdserverpb_AuthenticateRequest.with {
-            $0.name = user
-            $0.password = password
-        }
-        do throws(CallError) {
-            let response: Etcdserverpb_AuthenticateResponse = try await call(.authenticate, request, timeout: timeout)
-            logger.debug("logged in", metadata: ["user": "\(user)"])
-            return .success(response.token)
-        } catch {
-            return error.reason == .authNotEnabled ? .success(nil) : .failure(error)
-        }
     }
 }

@@ -1,3 +1,4 @@
+import AsyncAlgorithms
 import GRPCCore
 import GRPCNIOTransportHTTP2TransportServices
 import MoonraftBase
@@ -24,7 +25,7 @@ package final class Connection: Sendable {
     /// Returns when the server has begun to speak HTTP/2.
     init(to endpoint: Endpoint, _ configuration: ClientConfiguration) async throws(ConnectError) {
         let deadline = configuration.connectTimeout.fromNow
-        let dialer = Dialer(tls: configuration.tls)
+        let dialer = Dialer(tls: configuration.tls, group: configuration.eventLoopGroup)
         let usesTLS = dialer.usesTLS(endpoint)
         let connected = OneShot<(any Channel, ConnectionState)>()
         do {
@@ -79,6 +80,7 @@ package final class Connection: Sendable {
 
     // MARK: Lifetime
 
+    var eventLoop: any EventLoop { channel.eventLoop }
     var acceptsCalls: Bool { state.facts.withLock { $0.acceptsCalls } }
 
     var isRetired: Bool { state.facts.withLock { $0.isRetired } }
@@ -137,6 +139,7 @@ package final class Connection: Sendable {
     func call(
         _ method: Method, _ request: ByteBuffer, headers: [(name: String, value: String)],
         until deadline: ContinuousClock.Instant?, isLiftedByResponse: Bool = false,
+        laterRequests: AsyncChannel<ByteBuffer>? = nil,
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> [String] {
         let isAccepted = state.facts.withLock {
@@ -153,7 +156,8 @@ package final class Connection: Sendable {
             if isLast { channel.close(promise: nil) }
         }
         return try await exchange(
-            method, request, headers: headers, until: deadline, isLiftedByResponse: isLiftedByResponse, receive: receive
+            method, request, headers: headers, until: deadline, isLiftedByResponse: isLiftedByResponse,
+            laterRequests: laterRequests, receive: receive
         )
     }
 
@@ -161,6 +165,7 @@ package final class Connection: Sendable {
     private func exchange(
         _ method: Method, _ request: ByteBuffer, headers: [(name: String, value: String)],
         until deadline: ContinuousClock.Instant?, isLiftedByResponse: Bool = false,
+        laterRequests: AsyncChannel<ByteBuffer>? = nil,
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> [String] {
         var metadata: Metadata = ["user-agent": .string(userAgent)]
@@ -193,6 +198,9 @@ package final class Connection: Sendable {
             ])
             if !method.staysOpen { await stream.outbound.finish() }
             stall?.cancel()
+            let forwarding = laterRequests.map { requests in Task { await Self.forward(requests, to: stream.outbound) }
+            }
+            defer { forwarding?.cancel() }
             do {
                 var deadline = deadline
                 var parts = stream.inbound.makeAsyncIterator()
@@ -211,6 +219,10 @@ package final class Connection: Sendable {
         }
         guard let result else { throw Task.isCancelled ? CallError.cancelled(.unsent) : lost(.unsent) }
         return try result.get()
+    }
+
+    private static func forward(_ requests: AsyncChannel<ByteBuffer>, to stream: Transport.Outbound) async {
+        for await request in requests { try? await stream.write(.message(.init(request.readableBytesView))) }
     }
 
     private func finish(_ status: Status, _ trailers: Metadata, _ deadline: ContinuousClock.Instant?) throws -> [String]

@@ -15,6 +15,10 @@ final class ConnectionPool: Sendable {
         /// The attempt to connect that is in progress. All callers wait for the same one.
         var round: Round?
         var open: [ObjectIdentifier: Connection] = [:]
+        /// In the order in which they are tried.
+        var endpoints: [Endpoint]
+        /// For each endpoint, the failure of TLS that was logged last.
+        var tlsFailures: [Endpoint: String] = [:]
         /// The position of the endpoint that the next round tries first.
         var next = 0
         /// Rounds since a member last served a call.
@@ -24,14 +28,29 @@ final class ConnectionPool: Sendable {
     }
 
     private let configuration: ClientConfiguration
-    private let endpoints: [Endpoint]
     private let logger: Logger
-    private let state = Mutex(State())
+    private let state: Mutex<State>
 
     init(_ configuration: ClientConfiguration, logger: Logger) {
         self.configuration = configuration
         self.logger = logger
-        endpoints = configuration.shufflesEndpoints ? configuration.endpoints.shuffled() : configuration.endpoints
+        let endpoints = configuration.endpoints
+        state = Mutex(State(endpoints: configuration.shufflesEndpoints ? endpoints.shuffled() : endpoints))
+    }
+
+    var endpointCount: Int { state.withLock { $0.endpoints.count } }
+
+    /// Makes later connections try these endpoints before the configured ones.
+    func prefer(_ advertised: [Endpoint]) {
+        let others = configuration.endpoints.filter { own in !advertised.contains { $0.address == own.address } }
+        state.withLock { state in
+            guard Set(state.endpoints) != Set(advertised + others) else { return }
+            state.endpoints = advertised.shuffled() + others
+            state.next =
+                advertised.isEmpty
+                ? 0 : state.endpoints.firstIndex { $0.address == state.current?.endpoint.address }.map { $0 + 1 } ?? 0
+            state.tlsFailures = [:]
+        }
     }
 
     var current: Connection? { state.withLock { $0.current } }
@@ -75,18 +94,18 @@ final class ConnectionPool: Sendable {
                 state.round = round
                 state.fruitlessRounds += 1
                 // Without a pause, many callers would make the client hop between leaderless members at full speed.
-                let pause = state.fruitlessRounds > endpoints.count ? state.backoff.next() : .zero
+                let pause = state.fruitlessRounds > state.endpoints.count ? state.backoff.next() : .zero
                 // Not a child task, because the caller that begins a round may give up before the others.
-                Task { [first = state.next] in
+                Task { [endpoints = state.endpoints, first = state.next] in
                     if pause > .zero { try? await Task.sleep(for: pause) }
-                    round.resolve(await connect(first: first))
+                    round.resolve(await connect(to: endpoints, first: first))
                 }
             }
             return round
         }
     }
 
-    private func connect(first: Int) async -> Result<Connection, CallError> {
+    private func connect(to endpoints: [Endpoint], first: Int) async -> Result<Connection, CallError> {
         var failures: [ConnectError] = []
         for index in endpoints.indices.map({ ($0 + first) % endpoints.count }) {
             if state.withLock({ $0.isClosed }) { break }
@@ -95,7 +114,13 @@ final class ConnectionPool: Sendable {
                 logger.debug("connected", metadata: ["endpoint": "\(connection.endpoint)"])
                 return adopt(connection, at: index)
             } catch {
-                logger.debug("cannot connect", metadata: ["reason": "\(error)"])
+                // Another member may serve the client, so no caller would learn of a wrong certificate.
+                let isNews =
+                    error.isTLS
+                    && state.withLock {
+                        $0.tlsFailures.updateValue(error.description, forKey: endpoints[index]) != error.description
+                    }
+                logger.log(level: isNews ? .warning : .debug, "cannot connect", metadata: ["reason": "\(error)"])
                 failures.append(error)
             }
         }
@@ -114,6 +139,7 @@ final class ConnectionPool: Sendable {
                 state.open[id] = connection
                 state.round = nil
                 state.next = index + 1
+                state.tlsFailures[connection.endpoint] = nil
             }
             return state.isClosed
         }

@@ -24,7 +24,13 @@ struct RetryState {
         self.canLogIn = canLogIn
     }
 
-    mutating func failed(with error: CallError) -> Decision {
+    /// - Parameter hadToken: false if the client has sent none, because authentication was off at its last login.
+    mutating func failed(with error: CallError, hadToken: Bool = true) -> Decision {
+        // Since authentication was enabled, the member takes the name in the client's certificate for the user.
+        if error.reason == .permissionDenied, canLogIn, !hadToken, logins == 0 {
+            logins += 1
+            return Decision(retries: true, discardsToken: true)
+        }
         switch error.kind {
         case .unsent:
             let isLost = error.origin == .unsent && error.code == .unavailable
@@ -42,7 +48,9 @@ struct RetryState {
         case .interrupted:
             // Unless a stream was reset, an internal error would only happen again.
             let isLasting = error.code == .internal && StreamFailure(error.message) != .reset
-            return Decision(retries: effect != .write && !isLasting, leavesMember: true)
+            // A restored etcd holds a call until its log has reached the index in the token, which may be never.
+            let isSuspect = error.code == .deadlineExceeded && canLogIn && hadToken
+            return Decision(retries: effect != .write && !isLasting, leavesMember: true, discardsToken: isSuspect)
         case .rejected:
             return Decision()
         }

@@ -14,6 +14,8 @@ final class TLSHandshakeHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
+    typealias Verification = @Sendable ([NIOSSLCertificate], EventLoopPromise<NIOSSLVerificationResult>) -> Void
+
     private let tls: NIOSSLHandler
     private let host: String
     /// The DNS name that the certificate must list; nil for an IP address, or if nothing is verified.
@@ -22,10 +24,18 @@ final class TLSHandshakeHandler: ChannelDuplexHandler {
     private var heldWrites: [(data: NIOAny, promise: EventLoopPromise<Void>?)] = []
 
     /// The TLS handler, and this one after it.
-    static func makeHandlers(_ context: NIOSSLContext, host: String, verifies: Bool) throws -> [any ChannelHandler] {
+    ///
+    /// - Parameter verify: replaces the verification of the chain, but not that of the name.
+    static func makeHandlers(_ context: NIOSSLContext, host: String, verifies: Bool, by verify: Verification?) throws
+        -> [any ChannelHandler]
+    {
         // TLS has no field for an IP address. Without a name, NIOSSL compares the address of the socket.
         let name = (try? SocketAddress(ipAddress: host, port: 0)) == nil ? host : nil
-        let tls = try NIOSSLClientHandler(context: context, serverHostname: name)
+        let tls =
+            try verify.map {
+                try NIOSSLClientHandler(context: context, serverHostname: name, customVerificationCallback: $0)
+            }
+            ?? NIOSSLClientHandler(context: context, serverHostname: name)
         return [tls, TLSHandshakeHandler(tls, host: host, requiredName: verifies ? name : nil)]
     }
 
@@ -49,7 +59,7 @@ final class TLSHandshakeHandler: ChannelDuplexHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard case TLSUserEvent.handshakeCompleted = event else { return context.fireUserInboundEventTriggered(event) }
-        if let requiredName, !Self.covers(dnsNames, requiredName) {
+        if let requiredName, !Self.covers(tls.peerCertificate?.dnsNames ?? [], requiredName) {
             context.fireErrorCaught(wrongName)
             return context.close(promise: nil)
         }
@@ -65,11 +75,6 @@ final class TLSHandshakeHandler: ChannelDuplexHandler {
     }
 
     // MARK: Names
-
-    private var dnsNames: [String] {
-        let names = tls.peerCertificate?._subjectAlternativeNames().filter { $0.nameType == .dnsName }
-        return (names ?? []).map { String(decoding: $0.contents, as: UTF8.self) }
-    }
 
     /// The rule of RFC 9525, which etcd's Go client follows too: a wildcard stands for the whole first label.
     static func covers(_ names: [String], _ host: String) -> Bool {

@@ -17,7 +17,11 @@ extension TLSOptions {
         ]
         // The client closes a connection when its member is silent, so it must not wait for that member's goodbye.
         configuration.shutdownTimeout = .milliseconds(1)
-        if let trustRoots { configuration.trustRoots = .certificates(try trustRoots.certificates()) }
+        if let all = try trustRoots?.certificates() {
+            // BoringSSL would take the first authority that fits, even if the file also has its renewed certificate.
+            let valid = all.filter(\.isValidNow)
+            configuration.trustRoots = .certificates((valid.isEmpty ? all : valid).map(\.asTrustAnchor))
+        }
         if let identity {
             configuration.certificateChain = try identity.certificateChain.certificates().map { .certificate($0) }
             configuration.privateKey = .privateKey(try identity.privateKey.privateKey())
@@ -30,6 +34,12 @@ extension TLSOptions {
                 "\(identity.privateKey.name) is not the key of the certificate in \(identity.certificateChain.name)",
                 isTLS: true)
         }
+    }
+
+    /// The trust roots that could be the certificate of this server itself.
+    func trustedCertificates(of host: String) throws(ConnectError) -> [NIOSSLCertificate] {
+        if insecureSkipVerify { return [] }
+        return try trustRoots?.certificates().filter { $0.isValidNow && $0.names(host) } ?? []
     }
 }
 

@@ -42,13 +42,20 @@ public final class Cache: Sendable {
     private struct State {
         var snapshot: Snapshot
         var isConnected = true
+        /// The snapshot has every write that had ended at this instant.
+        var confirmedAt: ContinuousClock.Instant
         var failure: (any Error)?
         var nextChange = OneShot<Void>()
     }
 
+    /// The watch does not reach the revision of the cluster.
+    private struct Stalled: Error {}
+
     private let state: Mutex<State>
 
-    fileprivate init(_ list: KeyValueList.Page) { state = Mutex(State(snapshot: Snapshot(list))) }
+    fileprivate init(_ list: KeyValueList.Page, begunAt instant: ContinuousClock.Instant) {
+        state = Mutex(State(snapshot: Snapshot(list), confirmedAt: instant))
+    }
 
     /// The newest state that the cache knows. While the cluster is unreachable, it stays as it was.
     public var snapshot: Snapshot { state.withLock { $0.snapshot } }
@@ -58,6 +65,11 @@ public final class Cache: Sendable {
 
     /// False from the moment at which the client notices a failure until a member has accepted the watch again.
     public var isConnected: Bool { state.withLock { $0.isConnected } }
+
+    /// How old the cache may be: it has every write that ended longer ago than this. Usually it is much newer.
+    ///
+    /// The age returns to about zero at each ``ClientConfiguration/cacheCheckInterval``, and grows while no check succeeds.
+    public var age: Duration { .now - state.withLock { $0.confirmedAt } }
 
     /// The states of the cache from now on.
     public var snapshots: Snapshots { Snapshots(cache: self) }
@@ -78,40 +90,64 @@ public final class Cache: Sendable {
     }
 
     /// Runs until the task is cancelled or an error is final.
-    fileprivate func follow(_ range: KeyRange, _ client: MoonraftClient) async {
+    fileprivate func follow(_ range: KeyRange, _ client: MoonraftClient) async throws {
+        do {
+            try await watchAndList(range, client)
+        } catch {
+            let failure = Task.isCancelled ? MoonraftError(.closed, "the scope of the cache has ended") : error
+            if !Task.isCancelled { client.channel.logger.error("a cache has stopped", metadata: ["error": "\(error)"]) }
+            change {
+                $0.failure = failure
+                $0.isConnected = false
+            }
+            throw error
+        }
+    }
+
+    private func watchAndList(_ range: KeyRange, _ client: MoonraftClient) async throws {
         var backoff = JitteredBackoff()
+        var isJustListed = true
         while true {
+            let progress = WatchProgress()
             do {
-                do {
-                    try await watch(range, client)
-                } catch MoonraftError.Code.compacted, MoonraftError.Code.historyChanged {
-                    state.withLock { $0.isConnected = false }
-                    client.channel.logger.info("a cache lists its range again", metadata: ["range": "\(range)"])
-                    try await backoff.sleep()
-                    let snapshot = Snapshot(try await whileUnavailable { try await client.listForCache(range) })
-                    change { $0.snapshot = snapshot }
+                try await supervise { [self, isJustListed] in
+                    try await watch(range, client, progress, isTrusted: isJustListed)
+                } by: { [self] in
+                    try await confirmRegularly(range, client.channel, progress)
                 }
-            } catch {
-                let failure = Task.isCancelled ? MoonraftError(.closed, "the scope of the cache has ended") : error
-                if !Task.isCancelled {
-                    client.channel.logger.error("a cache has stopped", metadata: ["error": "\(error)"])
+            } catch is Stalled {
+                // The next watch goes to the member that has served the check.
+                state.withLock { $0.isConnected = false }
+                client.channel.logger.warning(
+                    "a cache has fallen behind, and watches again", metadata: ["range": "\(range)"])
+                isJustListed = false
+            } catch MoonraftError.Code.compacted, MoonraftError.Code.historyChanged {
+                state.withLock { $0.isConnected = false }
+                client.channel.logger.info("a cache lists its range again", metadata: ["range": "\(range)"])
+                try await backoff.sleep()
+                let (list, begun) = try await whileUnavailable { try await client.listForCache(range) }
+                change {
+                    $0.snapshot = Snapshot(list)
+                    $0.confirmedAt = begun
                 }
-                return change {
-                    $0.failure = failure
-                    $0.isConnected = false
-                }
+                isJustListed = true
             }
         }
     }
 
-    private func watch(_ range: KeyRange, _ client: MoonraftClient) async throws {
+    private func watch(_ range: KeyRange, _ client: MoonraftClient, _ progress: WatchProgress, isTrusted: Bool)
+        async throws
+    {
         let (revision, newest) = state.withLock {
             ($0.snapshot.revision, $0.snapshot.keyValues.values.max { $0.modRevision < $1.modRevision })
         }
-        var loop = WatchLoop(client.channel, range, after: revision, witness: newest)
+        var loop = WatchLoop(client.channel, range, after: revision, witness: newest, isTrusted: isTrusted)
+        loop.progress = progress
         try await loop.runPublicly { update in
             switch update {
-            case .connected: state.withLock { $0.isConnected = true }
+            case .connected(let revision):
+                state.withLock { $0.isConnected = true }
+                progress.note(revision.rawValue)
             case .disconnected: state.withLock { $0.isConnected = false }
             case .response(let response):
                 let events = response.events.map(WatchEvent.init)
@@ -121,6 +157,35 @@ public final class Cache: Sendable {
                     $0.snapshot.revision = last.revision
                 }
             }
+        }
+    }
+
+    /// Reads the revision of the cluster, and waits until the watch has reached it. A member that cannot serve the read in time
+    /// is left, so the next check asks another one.
+    private func confirmRegularly(_ range: KeyRange, _ channel: ClusterChannel, _ progress: WatchProgress) async throws
+    {
+        let patience = channel.configuration.keepaliveTimeout
+        let read = Etcdserverpb_RangeRequest.with {
+            $0.key = range.encoded.key
+            $0.countOnly = true
+        }
+        var pause = channel.configuration.cacheCheckInterval
+        var backoff = JitteredBackoff()
+        while true {
+            try await Task.sleep(for: pause)
+            let begun = ContinuousClock.now
+            let known = state.withLock { $0.snapshot.revision.rawValue }
+            guard isConnected,
+                let response: Etcdserverpb_RangeResponse = try? await channel.call(.range, read, timeout: patience)
+            else {
+                pause = backoff.next()
+                continue
+            }
+            // A lower revision belongs to a restored cluster.
+            let revision = response.header.revision
+            guard revision >= known, try await progress.reaches(revision, patience: patience) else { throw Stalled() }
+            state.withLock { if $0.isConnected { $0.confirmedAt = begun } }
+            pause = channel.configuration.cacheCheckInterval
         }
     }
 }
@@ -137,26 +202,30 @@ extension MoonraftClient {
 
     /// Keeps a copy of a range while `body` runs. The body begins once the copy is complete.
     ///
-    /// The cache survives failures of members, and lists the range again after a compaction or a restore. Only a final
-    /// error stops it, such as a lost permission. Then ``Cache/isConnected`` is false, and ``Cache/snapshots`` throws.
+    /// The cache survives failures of members and of the credentials, and lists the range again after a compaction or a restore.
+    /// Only a final error stops it, such as a lost permission. The body is then cancelled, and this method throws that error.
     public func withCache<Output>(
-        of range: KeyRange, isolation: isolated (any Actor)? = #isolation, _ body: (Cache) async throws -> Output
+        of range: KeyRange, isolation: isolated (any Actor)? = #isolation,
+        @_implicitSelfCapture _ body: @escaping (Cache) async throws -> Output
     ) async throws -> Output {
-        let cache = Cache(try await listForCache(range))
-        return try await inBackground {
-            await cache.follow(range, self)
-        } during: {
+        let (list, begun) = try await listForCache(range)
+        let cache = Cache(list, begunAt: begun)
+        return try await superviseInPlace {
             try await body(cache)
+        } by: {
+            try await cache.follow(range, self)
         }
     }
 
-    fileprivate func listForCache(_ range: KeyRange) async throws -> KeyValueList.Page {
+    /// Also returns an instant before the list was read.
+    fileprivate func listForCache(_ range: KeyRange) async throws -> (KeyValueList.Page, ContinuousClock.Instant) {
+        let begun = ContinuousClock.now
         for _ in 0..<Self.maxPagedLists {
             do {
-                return try await list(range).collect()
+                return (try await list(range).collect(), begun)
             } catch MoonraftError.Code.compacted, MoonraftError.Code.futureRevision {}
         }
-        return try await list(range, pageSize: .max).collect()
+        return (try await list(range, pageSize: .max).collect(), begun)
     }
 }
 
@@ -174,6 +243,9 @@ public struct Updates<Element: Sendable & Equatable>: AsyncSequence, AsyncIterat
 
     /// The newest value, without waiting.
     public var current: Element { derive(snapshots.cache.snapshot) }
+
+    /// How old ``current`` may be. See ``Cache/age``.
+    public var age: Duration { snapshots.cache.age }
 
     /// Begins an iteration.
     public func makeAsyncIterator() -> Updates { self }

@@ -25,6 +25,9 @@ package struct WatchLoop {
     private var needsCheck = false
     private var isFirstStream = true
 
+    /// Makes the loop ask its member how far the watch has come. Nil if nobody will.
+    var progress: WatchProgress?
+
     /// Sends `request` as it is, and begins at its start revision.
     package init(_ channel: ClusterChannel, _ request: Etcdserverpb_WatchCreateRequest) {
         self.channel = channel
@@ -70,7 +73,9 @@ package struct WatchLoop {
                 }
             } catch let error as Canceled {
                 // etcd 3.5 says this about an expired token too. The check is an ordinary call, which logs in again.
-                guard channel.canLogIn, !wasChecked, error.response.cancelReason.hasSuffix("permission denied") else {
+                guard channel.canLogIn, isConnected || !wasChecked,
+                    error.response.cancelReason.hasSuffix("permission denied")
+                else {
                     throw error
                 }
                 needsCheck = true
@@ -92,12 +97,13 @@ package struct WatchLoop {
         // Another member may have another history, so later streams are repeated only by this loop.
         options.limitsWholeStream = false
         options.retries = isFirstStream
+        options.laterRequests = progress?.requests
         isFirstStream = false
         position.beginStream()
         let channel = channel
         try await channel.stream(.watch, Etcdserverpb_WatchRequest.with { $0.createRequest = create }, options) {
             bytes in
-            let response = try Etcdserverpb_WatchResponse(decoding: bytes)
+            let response = channel.namespace.removing(from: try Etcdserverpb_WatchResponse(decoding: bytes))
             if response.canceled {
                 let status = CallError(cancelReason: response.cancelReason)
                 throw status.isTransient || status.kind == .tokenRejected ? status : Canceled(response: response)
@@ -106,8 +112,12 @@ package struct WatchLoop {
                 isConnected = true
                 let revision = try position.created(response.header, requested: request.startRevision)
                 try await emit(.connected(after: revision))
-            } else if let fresh = position.take(response) {
-                try await emit(.response(fresh))
+            } else if let progress, response.watchID == WatchProgress.streamID {
+                // Before 3.5.13, etcd's response can overtake events. So it must not move the position.
+                progress.note(response.header.revision)
+            } else {
+                if let fresh = position.take(response) { try await emit(.response(fresh)) }
+                progress?.note(position.seen ?? 0)
             }
         }
     }

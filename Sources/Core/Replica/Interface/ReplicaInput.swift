@@ -12,7 +12,7 @@ package enum ReplicaInput: Sendable {
     case leaseRenew(Int64, any ResponseWaiter)
     case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter)
     /// The keys of a lease, according to the entries applied on this member.
-    case leaseKeys(Int64, atMost: Int, any ResponseWaiter)
+    case leaseKeys(Int64, user: String, atMost: Int, any ResponseWaiter)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
     case leaseAccess(Int64, user: AuthName, any ResponseWaiter)
     /// Checks an entry against the applied state, without proposing it.

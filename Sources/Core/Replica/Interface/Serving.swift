@@ -13,6 +13,9 @@ package enum Serving: UInt8, CaseIterable, Sendable {
     case importing
     /// The cluster was restored, and its first leader has not raised the revision yet.
     case awaitingRevision
+    /// The member is told to require authentication, which is not enabled yet (`auth.users-file`). The replica does not know
+    /// this state; its host adds it.
+    case awaitingUsers
     /// The member waits for a good copy of its database.
     case repairing
     /// The member cannot apply entries, because its disk does not respond.
@@ -34,7 +37,7 @@ package enum Serving: UInt8, CaseIterable, Sendable {
     package var level: Level {
         switch self {
         case .yes: .everything
-        case .forming, .awaitingMigration, .importing, .awaitingRevision: .administration
+        case .forming, .awaitingMigration, .importing, .awaitingRevision, .awaitingUsers: .administration
         case .repairing, .stalled, .otherHistory, .evicted: .nothing
         }
     }
@@ -48,7 +51,8 @@ package enum Serving: UInt8, CaseIterable, Sendable {
         switch self {
         // During an import the state machine rejects writes itself, with the error that says why.
         case .yes, .importing: true
-        case .forming, .awaitingMigration, .awaitingRevision: Command.kind(of: entry)?.changesClientData != true
+        case .forming, .awaitingMigration, .awaitingRevision, .awaitingUsers:
+            Command.kind(of: entry)?.changesClientData != true
         // The other members still apply what this one forwards. It must delete the keys of the lock calls that it ends.
         case .repairing, .stalled: Command.origin(of: entry) == .core
         case .otherHistory, .evicted: false
@@ -63,6 +67,7 @@ package enum Serving: UInt8, CaseIterable, Sendable {
         case .awaitingMigration: "awaiting_migration"
         case .importing: "importing"
         case .awaitingRevision: "awaiting_revision"
+        case .awaitingUsers: "awaiting_users"
         case .repairing: "repairing"
         case .stalled: "stalled"
         case .otherHistory: "other_history"

@@ -21,6 +21,9 @@ package struct PeerInfo: Equatable, Sendable {
     package var wanted = WantedMembers.Summary()
     /// Whether it will stop as soon as the quorum can do without it.
     package var isStopping = false
+    /// While it waits for that: the voters that have announced their stop, and have left. A member that has restarted since
+    /// would take them for crashed.
+    package var stoppedVoters: [MemberID] = []
     /// Nil while the member has no state, and for versions before 0.6.
     package var history: HistorySummary?
     package var standing = Standing()

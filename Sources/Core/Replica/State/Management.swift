@@ -15,4 +15,6 @@ struct Management {
     var learner: (id: MemberID, at: Instant)?
     /// When this member announced that it will stop.
     var stopAnnouncedAt: Instant?
+    /// Whether the first of the wanted members was stopping at some time since then.
+    var hasSeenFirstStop = false
 }

@@ -4,6 +4,7 @@
 // An entry has its additions between the requirements and the body (Command.swift), as the message
 // `Additions` of proto/formats/state.proto.
 
+import MoonraftFormats
 import MoonraftKVCodec
 
 /// The additions of one command.
@@ -94,9 +95,8 @@ package struct AddedWrite: Equatable, Sendable {
     /// Nil for a delete.
     package var value: [UInt8]?
     package var lease: Int64
-    /// Of a put with a lease: the key whose write has made the script run, or the key of the call. The permission for that key
-    /// decides who may use the lease. Empty if no client has asked for the write.
-    package var cause: [UInt8] = []
+    /// Of a put with a lease; nil if no client has asked for the write.
+    package var cause: AttachmentCause?
 
     package init(
         author: String, path: String = "", key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8]?, lease: Int64 = 0
@@ -128,7 +128,9 @@ package struct AddedWrite: Equatable, Sendable {
                 rangeEnd = delete.rangeEnd.array
                 value = nil
                 lease = 0
-            case 5: cause = try reader.slice(tag).array
+            case 5:
+                guard let proto = try? Format_Cause(decoding: try reader.slice(tag)) else { throw .truncated }
+                cause = AttachmentCause(proto: proto)
             default: try reader.skip(tag)
             }
         }
@@ -143,7 +145,7 @@ package struct AddedWrite: Equatable, Sendable {
             $0.data(2, value ?? rangeEnd)
             $0.int64(3, lease)
         }
-        writer.data(5, cause)
+        if let cause { writer.message(5, cause.encoded) }
     }
 
     /// What it counts towards the quota, in bytes.

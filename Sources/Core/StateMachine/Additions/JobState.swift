@@ -24,7 +24,7 @@ package struct JobState: Equatable, Sendable, ProtobufRepresentable {
     package var run: UInt64 = 0
     /// JSON text from the operator; empty if there is none.
     package var arguments: [UInt8] = []
-    /// The revision of the store when that run began.
+    /// The revision of the store when that run began. In a job that repairs one missed end after the other, that of the last one.
     package var revision: Int64 = 0
     /// The version of the plugin that began the last complete run; empty if there was none.
     package var completedVersion = ""

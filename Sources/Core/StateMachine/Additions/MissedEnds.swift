@@ -10,7 +10,7 @@ package struct MissedEnds: Equatable, Sendable {
     }
 
     /// Older ends are only counted.
-    package static let maxRecent = 100
+    package static let maxRecent = 10_000
 
     package private(set) var count: UInt64 = 0
     /// Oldest first.
@@ -20,15 +20,18 @@ package struct MissedEnds: Equatable, Sendable {
 
     mutating func add(_ end: End) {
         count &+= 1
-        recent = (recent + [end]).suffix(Self.maxRecent)
+        if recent.count == Self.maxRecent { recent.removeFirst() }
+        recent.append(end)
     }
 
     /// What is left after a repair that began at this revision; nil if nothing is.
-    func after(_ revision: Int64) -> MissedEnds? {
+    ///
+    /// - Parameter dropsUnlisted: whether the ends that are only counted go in any case.
+    func after(_ revision: Int64, dropsUnlisted: Bool = false) -> MissedEnds? {
         var left = self
         left.recent.removeAll { $0.revision <= revision }
         // If all recent ends are later, it is unknown how many of the older ones are too.
-        if left.recent.count < recent.count { left.count = UInt64(left.recent.count) }
+        if dropsUnlisted || left.recent.count < recent.count { left.count = UInt64(left.recent.count) }
         return left.recent.isEmpty ? nil : left
     }
 

@@ -17,6 +17,11 @@ package struct FollowedKeys: Equatable, Sendable {
         self.intervals = intervals
     }
 
+    /// - Parameter prefixes: none for all keys.
+    package init(plugin: String, prefixes: [[UInt8]]) {
+        self.init(plugin: plugin, intervals: (prefixes.isEmpty ? [[]] : prefixes).map(KeyInterval.init(prefix:)))
+    }
+
     package func contains(_ key: [UInt8]) -> Bool { intervals.contains { $0.contains(key) } }
 }
 

@@ -37,6 +37,8 @@ package struct TimerStep: Equatable, Sendable, ProtobufRepresentable {
         case repair
         /// Ends the run of a job, whichever step it has reached. Only the number of the run counts in `state`.
         case cancel
+        /// Gives up the missed ends up to the revision of the job, which cannot be repaired.
+        case abandon
     }
 
     static let maxNameBytes = 256
@@ -129,9 +131,9 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
             }
         }
         states[step.timer] = state
-        if step.kind == .repair, let job = state.job {
+        if step.kind == .repair || step.kind == .abandon, let job = state.job {
             let plugin = String(step.timer.prefix { $0 != "/" })
-            missed[plugin] = missed[plugin]?.after(job.revision)
+            missed[plugin] = missed[plugin]?.after(job.revision, dropsUnlisted: step.kind == .abandon)
         }
     }
 

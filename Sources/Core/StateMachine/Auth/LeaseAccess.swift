@@ -2,7 +2,7 @@
 //
 // As in etcd, that is whoever may write all its keys. Two things are added, so that nobody loses a lease through a key
 // that somebody else has chosen:
-// - For a key that a script has attached, the key that made the script run counts instead (`Lease.guardedKeys`).
+// - The keys that scripts have attached count less (ScriptKeys.swift).
 // - The user to whom the lease was granted owns it, and may use it whatever others attach. It owns the lease until it
 //   loses the permission for one of its keys.
 
@@ -28,7 +28,7 @@ extension StateMachine {
         if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester.name {
             return true
         }
-        let mayWriteAll = lease.guardedKeys.allSatisfy { requester.permissions.allows(.write, $0) }
+        let mayWriteAll = lease.guardedKeys(for: requester.name).allSatisfy { requester.permissions.allows(.write, $0) }
         if mayWriteAll { lease.writer = (requester.name, auth.revision) }
         return mayWriteAll
     }
@@ -73,7 +73,7 @@ extension StateMachine {
         guard requester != nil, featureLevel >= .version06 else { return }
         for write in writes where write.lease != 0 && !isShared(write.lease) {
             // If the key or its cause is on the lease already, the write changes nobody's access.
-            let isThere = [write.key, write.cause].contains {
+            let isThere = [write.key, write.cause?.key ?? []].contains {
                 lessor.lease(write.lease)?.keys.contains(LeaseKey(bytes: $0)) == true
             }
             if !isThere { try checkLease(write.lease, requester) }
@@ -86,7 +86,7 @@ extension StateMachine {
         lessor.disown { lease in
             guard let old = before.permissions(of: lease.owner), let new = auth.permissions(of: lease.owner), old != new
             else { return false }
-            return lease.guardedKeys.contains { old.allows(.write, $0) && !new.allows(.write, $0) }
+            return lease.guardedKeys(for: lease.owner).contains { old.allows(.write, $0) && !new.allows(.write, $0) }
         }
     }
 }

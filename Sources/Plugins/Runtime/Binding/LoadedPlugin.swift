@@ -1,5 +1,6 @@
 import CMoonraftLua
 import MoonraftBase
+import MoonraftKVCodec
 import MoonraftLogging
 import MoonraftPluginSinks
 import MoonraftTOML
@@ -81,6 +82,11 @@ package final class LoadedPlugin: @unchecked Sendable {
     var followsEnds: Bool {
         hooks.contains(.admitMutate) && !manifest.writes.isEmpty && admissionRPCs.contains(.leaseExpire)
             && match.users == nil && match.roles == nil
+    }
+
+    /// Whether an operation has a key below the prefixes of its binding.
+    func covers(_ op: PluginOp) -> Bool {
+        prefixes.isEmpty || prefixes.contains { op.touches(KeyInterval(prefix: $0)) }
     }
 
     /// The digests of all its code.

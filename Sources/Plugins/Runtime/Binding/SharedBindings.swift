@@ -1,3 +1,5 @@
+import MoonraftStateMachine
+
 /// The set of plugins that all members of the cluster share, as one member has received it.
 package struct SharedBindings: Sendable {
     /// The activation that makes this set the active one.
@@ -65,6 +67,16 @@ package struct SharedBindings: Sendable {
         packages.values.contains { (try? PluginManifest($0))?.hooks.contains(.authn) ?? true }
     }
 
+    /// The keys whose end its plugins may have to see, for a member that cannot load them.
+    package var followedKeys: [FollowedKeys] {
+        bindings.filter { $0.mode == .enforce }.compactMap { binding in
+            guard let manifest = packages[binding.name].flatMap({ try? PluginManifest($0) }),
+                manifest.hooks.contains(.admitMutate), !manifest.writes.isEmpty
+            else { return nil }
+            return FollowedKeys(
+                plugin: binding.id, prefixes: manifest.match.overridden(by: binding.match).prefixes ?? [])
+        }
+    }
 }
 
 extension SharedBindings {

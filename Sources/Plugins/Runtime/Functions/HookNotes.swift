@@ -13,6 +13,7 @@ package struct HookNotes {
     var requirements: [HookRequirement] = []
     /// The writes that the hook has added.
     var added: [PluginOp] = []
+    var addedIndex = WriteIndex()
     /// Whether the hook has read the store.
     var hasRead = false
     /// Whether it has read metadata of the call. Its result is then valid only for this call.
@@ -36,6 +37,7 @@ package struct HookNotes {
     mutating func clear() {
         keyBytesSet = 0
         hasRead = false
+        if addedIndex.count > 0 { addedIndex = WriteIndex() }
         hasSeenSecret = false
         findingCount = 0
         if !findings.isEmpty { findings.removeAll() }

@@ -111,13 +111,16 @@ package final class HookScope {
         if request.ttl != 0 { set(MOONRAFT_INT_TTL, request.ttl) }
         if request.lease != 0 { set(MOONRAFT_INT_LEASE, request.lease) }
         if let keys = request.leaseKeys { set(MOONRAFT_INT_LEASE_KEYS, Int64(keys) + 1) }
-        extraBytes = request.endsLease ? request.ops.count * Self.bytesForEachEndingKey : 0
+        extraBytes =
+            request.endsLease ? min(request.ops.count * Self.bytesForEachEndingKey, Self.maxBytesForEndingKeys) : 0
         show(request.ops)
     }
 
     /// What each key of an ending lease adds to the size from which the budgets follow. A script must be able to read all of
     /// them, because nobody can make a lease end in parts.
-    private static let bytesForEachEndingKey = 512
+    private static let bytesForEachEndingKey = 2048
+    /// Keeps the time of one call below the five seconds for which an expiry may wait.
+    private static let maxBytesForEndingKeys = 32 << 20
 
     func showOps() { show(request.ops) }
 
@@ -209,10 +212,13 @@ package final class HookScope {
     /// The store as the running hook reads it.
     func trackedStore(_ store: any PluginStoreView, for plugin: LoadedPlugin) -> TrackedStore {
         if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
+        let isIndexed = visibleWrites.isEmpty && notes.added.count >= WriteIndex.minWrites
+        if isIndexed { notes.addedIndex.update(notes.added) }
         return TrackedStore(
             store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
             pending: tracksReads ? pending : nil, ops: request.ops,
-            ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added)
+            ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added,
+            ownIndex: isIndexed ? notes.addedIndex : nil)
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

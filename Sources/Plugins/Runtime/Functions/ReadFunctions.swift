@@ -34,8 +34,8 @@ enum ReadFunctions {
     private static func prepare(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError)
         -> Read
     {
-        // Most reads look through the writes that the script has added.
-        let seesOwnWrites = function != .opDeleted && function != .opPrevious
+        // Reads of ranges look through all writes that the script has added.
+        let seesOwnWrites = function != .opDeleted && function != .opPrevious && function != .kvGet
         if function != .kvRevision && function != .kvAge {
             call.charge(50 + (seesOwnWrites ? context.scope.notes.added.count / 8 : 0))
         }

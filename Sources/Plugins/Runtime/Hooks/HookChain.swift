@@ -192,7 +192,7 @@ package final class HookChain {
         scope.reads?.add(lease: request.lease, keys, by: reader.plugin.id)
     }
 
-    /// The plugins that follow the keys of a forced request, and have rejected it or have failed.
+    /// The plugins that follow the ends of keys, and have rejected the request, have failed, or were skipped.
     package var missingFollowers: [String] {
         records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)
             .filter { set[$0]?.mode == .enforce && set[$0]?.followsEnds == true }
@@ -361,8 +361,9 @@ package final class HookChain {
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
         keepsChanges = ruling.keepsChanges
         carryOut(ruling, hook, link, &warnings)
-        // The keys end anyway. `missingFollowers` names the plugin.
-        return scope.request.isForced ? nil : ruling.denial.map(Decision.deny)
+        // The keys end anyway, and `missingFollowers` names the plugin. But it may have rejected what another one has added.
+        let isIgnored = scope.request.isForced && !scope.request.added.contains(where: link.plugin.covers)
+        return isIgnored ? nil : ruling.denial.map(Decision.deny)
     }
 
     /// Calls a hook. Nil if it was stopped, and must run again after a wait.

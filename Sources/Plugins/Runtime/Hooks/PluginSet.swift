@@ -218,9 +218,7 @@ package final class PluginSet: Sendable {
     /// The keys whose end the enforced plugins must see.
     package var followedKeys: [FollowedKeys] {
         plugins.filter { $0.mode == .enforce && $0.followsEnds }.map { plugin in
-            FollowedKeys(
-                plugin: plugin.id,
-                intervals: (plugin.prefixes.isEmpty ? [[]] : plugin.prefixes).map(KeyInterval.init(prefix:)))
+            FollowedKeys(plugin: plugin.id, prefixes: plugin.prefixes)
         }
     }
 

@@ -5,11 +5,12 @@ extension PluginRequest {
     /// lease.
     ///
     /// - Parameters:
+    ///   - user: the caller.
     ///   - call: the key of the procedure whose writes these are.
     ///   - lease: chooses the lease for a lifetime in seconds and a number of keys. It is asked once for each lifetime, so a key
     ///     and its index entry expire in the same revision.
     package mutating func additions(
-        reads: ReadSet?, requirements: RequestRequirements?, call: [UInt8]? = nil,
+        reads: ReadSet?, requirements: RequestRequirements?, user: String = "", call: [UInt8]? = nil,
         lease: (Int64, _ keys: Int) -> SharedLease
     ) -> Additions? {
         let reads = reads?.reads ?? []
@@ -31,17 +32,19 @@ extension PluginRequest {
             var write = AddedWrite(
                 author: op.author?.id ?? "", path: op.path, key: op.key, rangeEnd: op.rangeEnd,
                 value: op.kind == .put ? op.value : nil, lease: op.lease)
-            if op.lease != 0, op.ttl == 0 { write.cause = call ?? cause(of: op) }
+            if op.lease != 0, op.ttl == 0, let key = call ?? cause(of: op) {
+                write.cause = AttachmentCause(user: user, key: key, isCall: call != nil)
+            }
             return write
         }
         return additions
     }
 
-    /// The key of the client's write to which a script has added this one; empty if there is no client.
-    package func cause(of added: PluginOp) -> [UInt8] {
-        if isForced { return [] }
+    /// The key of the client's write to which a script has added this one; nil if there is no client.
+    package func cause(of added: PluginOp) -> [UInt8]? {
+        if isForced { return nil }
         let writes = ops.lazy.filter { $0.author == nil && $0.isWrite }
-        return (writes.first { $0.path == added.path } ?? writes.first)?.key ?? []
+        return (writes.first { $0.path == added.path } ?? writes.first { $0.lease == added.lease } ?? writes.first)?.key
     }
 }
 

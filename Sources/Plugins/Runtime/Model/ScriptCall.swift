@@ -30,21 +30,21 @@ package struct ScriptCall: Sendable {
     ///
     /// - Parameters:
     ///   - state: after the step, but with the cursor that the previous step has returned.
-    ///   - missed: what the plugin has missed.
-    package init(step function: String, of plugin: String, _ state: TimerState, missed: MissedEnds? = nil) {
+    ///   - missed: the end of keys that the job must repair.
+    package init(step function: String, of plugin: String, _ state: TimerState, missed: MissedEnds.End? = nil) {
         var run: [(String, LuaValue)] = [
             ("time", .number(Double(state.startedAt) / 1000)), ("step", .integer(Int64(clamping: state.steps))),
         ]
-        if let cursor = state.cursor, state.steps > 1 { run.append(("cursor", .string(cursor))) }
+        if let cursor = state.cursor, state.steps > 1, !cursor.isEmpty || missed == nil {
+            run.append(("cursor", .string(cursor)))
+        }
         if !state.version.isEmpty { run.append(("version", .text(state.version))) }
         if let job = state.job {
-            let ends = (missed?.recent ?? []).filter { $0.revision <= job.revision }
             run.append(("args", .string(job.arguments)))
-            run.append(
-                (
-                    "missed",
-                    .array(ends.map { .table([("revision", .integer($0.revision)), ("lease", .integer($0.lease))]) })
-                ))
+            if let missed {
+                run.append(
+                    ("missed", .table([("revision", .integer(missed.revision)), ("lease", .integer(missed.lease))])))
+            }
             if !job.completedVersion.isEmpty { run.append(("previous_version", .text(job.completedVersion))) }
         }
         argument = .table(run)

@@ -12,11 +12,18 @@ package struct JobSchedule: Sendable, Equatable {
         case activation
     }
 
+    /// How a job makes up for the ends of keys that its plugin has missed.
+    package enum Repairs: String, Sendable {
+        /// It builds its data anew, so a complete run repairs all of them.
+        case all
+        /// It gets one after the other, and reads their keys from history.
+        case each
+    }
+
     package let start: Start
     /// The prefixes through which its cursor goes, in this order. They only serve to show its progress.
     package let prefixes: [[UInt8]]
-    /// Whether a complete run makes up for the ends of keys that the plugin has missed.
-    package let repairs: Bool
+    package let repairs: Repairs?
 
     /// Reads a table `[jobs.NAME]`.
     init(_ reader: TOMLReader) throws(ConfigurationError) {
@@ -27,7 +34,9 @@ package struct JobSchedule: Sendable, Equatable {
         }
         self.start = start
         prefixes = try reader.strings("prefixes")?.map { Array($0.text.utf8) } ?? []
-        repairs = try reader.boolean("repairs") ?? false
+        let kind = try reader.string("repairs")
+        repairs = kind.flatMap(Repairs.init)
+        if let kind, repairs == nil { throw reader.error("repairs", "expected \"all\" or \"each\", found \"\(kind)\"") }
     }
 
     /// Whether the leader must begin a run by itself. That replaces a run in progress.

@@ -29,7 +29,9 @@ struct TrackedStore {
     /// The operations of the request.
     let ops: [PluginOp]
     /// The writes of this request that the script sees, in their order.
-    var ownWrites: [PluginOp]
+    var ownWrites: [PluginOp] { didSet { ownIndex = nil } }
+    /// Nil if there are few of them.
+    var ownIndex: WriteIndex?
 
     var revision: Int64 { reads?.revision ?? store.revision }
 
@@ -70,8 +72,7 @@ struct TrackedStore {
     {
         let interval = KeyInterval(key, end)
         var own = Overlay()
-        for op in ownWrites where op.touches(interval) {
-            guard try runs(op.path) else { continue }
+        for op in try ownWrites(in: interval, isOneKey: end.isEmpty) {
             if op.kind == .put {
                 own.put(try pair(after: op))
             } else {
@@ -82,6 +83,19 @@ struct TrackedStore {
             guard interval.contains(from) else { return ([], false) }
             return try before(from, end, limit: limit, keysOnly: keysOnly, maxBytes: maxBytes)
         }
+    }
+
+    /// The own writes that run and touch an interval. For one key, only the last one counts.
+    private func ownWrites(in interval: KeyInterval, isOneKey: Bool) throws(Failure) -> [PluginOp] {
+        var found: [PluginOp] = []
+        for position in ((isOneKey ? ownIndex?.positions(of: interval.from) : nil) ?? Array(ownWrites.indices))
+            .reversed()
+        {
+            guard ownWrites[position].touches(interval), try runs(ownWrites[position].path) else { continue }
+            found.append(ownWrites[position])
+            if isOneKey { break }
+        }
+        return found.reversed()
     }
 
     private func pair(after put: PluginOp) throws(Failure) -> PluginKeyValue {

@@ -56,7 +56,9 @@ package final class FakeStore: EvaluatingStore {
     }
 
     /// Nil if the lease does not exist.
-    package func keys(ofLease id: Int64) -> LeaseKeys? { machine.leaseKeys(id, atMost: .max) }
+    package func keys(ofLease id: Int64, for user: String = "") -> LeaseKeys? {
+        machine.leaseKeys(id, for: user, atMost: .max)
+    }
 
     /// The leases whose time is up, in the order of their ends.
     package var expiredLeases: [Int64] {

@@ -36,8 +36,13 @@ extension PluginUnderTest {
         state.job?.arguments = arguments
         state.job?.revision = store.revision
         var findings: [LuaValue] = []
+        let repairsEach = hook == .job && plugin.jobs[name]?.repairs == .each
+        var misses = repairsEach ? store.missedEnds(of: plugin.id)?.recent[...] ?? [] : []
+        if repairsEach, misses.isEmpty {
+            throw HostError("the plugin has missed no keys; p:advance(seconds, { missed = true }) makes it")
+        }
         while state.steps <= ScriptCall.maxSteps {
-            let script = ScriptCall(step: name, of: plugin.id, state, missed: store.missedEnds(of: plugin.id))
+            let script = ScriptCall(step: name, of: plugin.id, state, missed: misses.first)
             guard set.has(script) else { throw HostError("the manifest declares no \(hook.name) \(name)") }
             let (fields, isAllowed, cursor) = execute(script.request, script.timerIdentity, script)
             if isAllowed {
@@ -45,7 +50,8 @@ extension PluginUnderTest {
                     .table([("key", .string($0.key)), ("text", .text($0.text))])
                 }
             }
-            guard let cursor else {
+            if cursor == nil { _ = misses.popFirst() }
+            guard let cursor = cursor ?? (isAllowed && !misses.isEmpty ? [] : nil) else {
                 return .table(
                     fields + [("steps", .integer(Int64(state.steps)))]
                         + (hook == .job ? [("findings", .array(findings))] : []))
@@ -57,11 +63,13 @@ extension PluginUnderTest {
     }
 
     /// Ends the leases whose time is up. Returns a decision for each one, with `lease` and `missed`.
-    func expireLeases() -> LuaValue {
+    ///
+    /// - Parameter areMissed: whether they end without the plugin.
+    func expireLeases(areMissed: Bool) -> LuaValue {
         let id = set.plugins[0].id
         return .array(
             store.expiredLeases.map { lease in
-                let (fields, isAllowed, _) = execute(.expiry(of: lease), .member)
+                let (fields, isAllowed, _) = areMissed ? ([], false, nil) : execute(.expiry(of: lease), .member)
                 // The store does not have the lease any more if the plugin's writes were applied.
                 if !isAllowed { store.expire(lease, missedBy: [id]) }
                 return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(!isAllowed))])
@@ -76,7 +84,7 @@ extension PluginUnderTest {
     {
         var request = original.withPaths
         let ending = request.endsLease ? store.keys(ofLease: request.lease) : nil
-        attachLeaseKeys(to: &request)
+        attachLeaseKeys(to: &request, for: identity.user)
         var (decision, result) = loop.evaluate(
             &request, identity, script: script, ending: ending, asksAuthz: !request.isForced)
         var record = loop.records.last
@@ -97,10 +105,10 @@ extension PluginUnderTest {
     }
 
     /// Adds the keys that the store has for the request's leases, unless the test names them itself.
-    private func attachLeaseKeys(to request: inout PluginRequest) {
+    private func attachLeaseKeys(to request: inout PluginRequest, for user: String) {
         guard request.usesLeases, request.leaseKeys == nil else { return }
         let ids = request.ops.isEmpty ? [request.lease] : Set(request.ops.map(\.lease)).sorted()
-        let leases = ids.compactMap(store.keys(ofLease:))
+        let leases = ids.compactMap { store.keys(ofLease: $0, for: user) }
         if !leases.isEmpty {
             request.attach(leaseKeys: leases.flatMap { request.endsLease ? $0.attached.keys : $0.guarded.keys })
         }

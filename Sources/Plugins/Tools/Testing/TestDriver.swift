@@ -199,7 +199,7 @@ final class TestDriver {
             return []
         case "advance":
             try plugin(a).clock.advance(try a.number(2, "seconds"))
-            return [try plugin(a).expireLeases()]
+            return [try plugin(a).expireLeases(areMissed: a.any(3)["missed"] == .boolean(true))]
         case "keyset": return [.text(try keyset(a.any(1)))]
         case "jwt": return [.text(try token(a.any(1)))]
         case "fixture":

@@ -104,7 +104,9 @@ extension JobRunStatus: Report {
     static var formats: Set<OutputFormat> { [.simple, .json] }
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
-        for finding in findings { output.line("\(GoText.quote(finding.key)): \(Columns.line(finding.text))") }
+        for finding in findings {
+            output.line((finding.key.isEmpty ? "" : "\(GoText.quote(finding.key)): ") + Columns.line(finding.text))
+        }
         if reported > findings.count { output.line("and \(reported - UInt64(findings.count)) more") }
         output.line(Columns.line(sentence))
     }

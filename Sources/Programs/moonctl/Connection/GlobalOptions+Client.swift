@@ -14,6 +14,8 @@ extension GlobalOptions {
         configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .maxWait
         configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .maxWait
         configuration.waitsForConnection = waits
+        // The credentials of a command cannot change.
+        configuration.credentialsGracePeriod = .zero
         configuration.shufflesEndpoints = false
         configuration.userAgent = Program.name
         var logger = Logger(label: Program.name, factory: StreamLogHandler.standardError(label:))

@@ -27,17 +27,18 @@ final class HTTPExchange {
 
     deinit { idle?.channel.close(promise: nil) }
 
-    /// Sends a request without a body and reads the whole response. The content type proves to the node that the
+    /// Sends a request and reads the whole response. The content type proves to the node that the
     /// request does not come from a browser.
     /// - Parameters:
     ///   - token: the user's, for pages that need one.
     ///   - timeout: for connecting, and then for the response.
     func send(
-        _ method: String, _ path: String, token: String? = nil, timeout: Duration
+        _ method: String, _ path: String, body: [UInt8] = [], contentType: String = "application/json",
+        token: String? = nil, timeout: Duration
     ) async throws(ConnectError) -> Response {
         var headers: HTTPHeaders = [
-            "Host": endpoint.authority, "User-Agent": Program.name, "Content-Type": "application/json",
-            "Content-Length": "0",
+            "Host": endpoint.authority, "User-Agent": Program.name, "Content-Type": contentType,
+            "Content-Length": "\(body.count)",
         ]
         if let token { headers.add(name: "Authorization", value: token) }
         let head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path, headers: headers)
@@ -50,7 +51,9 @@ final class HTTPExchange {
                 promise.fail(ConnectError("no response within \(GoDuration.text(timeout))"))
             }
             defer { timer.cancel() }
-            open.channel.eventLoop.execute { open.http.send(head) { promise.completeWith($0) } }
+            open.channel.eventLoop.execute {
+                open.http.send(head, body: ByteBuffer(bytes: body)) { promise.completeWith($0) }
+            }
             let response = try await promise.futureResult.get()
             idle = open
             return Response(status: Int(response.head.status.code), body: response.body)

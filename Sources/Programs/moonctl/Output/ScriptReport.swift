@@ -29,7 +29,7 @@ enum ScriptReport {
             let revisions = status.missedRevisions.suffix(5).map(String.init).joined(separator: ", ")
             lines.append(
                 "plugin \(id) has missed the end of keys \(count(status.missed, "time")), last in the revisions \(revisions). "
-                    + "A job with repairs = true makes up for that.")
+                    + "Run the job of the plugin that repairs this.")
         }
         return lines
     }
@@ -45,7 +45,8 @@ enum ScriptReport {
         let sentences = [
             first.help, first.lastRun.map { "Last run \($0)\(first.version.map { ", version \($0)" } ?? "")." },
             first.due.map { "Due \($0)." }, first.run?.sentence,
-            members.compactMap(\.lastSuccess).max().map { "Last success \($0)." }, counts.joined(separator: ", ") + ".",
+            members.compactMap(\.lastSuccess).max().map { "Last success \($0)." },
+            "Since the members started: \(counts.joined(separator: ", ")).",
             conflicts(sum(\.conflicts), at: members.compactMap(\.lastConflictKey).first),
         ]
         return "\(first.kind) \(id)/\(first.name): "
@@ -65,6 +66,6 @@ extension JobRunStatus {
         var text = "Run \(number) is \(state.rawValue) after \(ScriptReport.count(steps, "step"))"
         if let done, let total { text += " and \(done) of \(total) keys" }
         if reported > 0 { text += ", and has reported \(ScriptReport.count(reported, "key"))" }
-        return text + (failure.map { ". It fails: \($0)" } ?? ".")
+        return text + (failure.map { ". It fails: \($0)." } ?? ".")
     }
 }

@@ -1,14 +1,11 @@
 // Hashes and checks passwords off the event loops. bcrypt takes tens of milliseconds by design.
 
-import CMoonraftSupport
 import MoonraftNode
 import MoonraftRPC
 import Synchronization
 
 /// One thread for the passwords of the cluster's users.
 final class PasswordThread: Sendable {
-    /// bcrypt truncates longer passwords, so they are rejected, as in etcd.
-    static let maxPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
 
     /// Limits for queued passwords, in total and per client. A proxy may have many users behind it.
     private static let maxWaiting = 1024
@@ -40,7 +37,7 @@ final class PasswordThread: Sendable {
         _ password: [UInt8], for client: ServerCall, _ done: @escaping @Sendable (Result<String, RPCStatus>) -> Void
     ) {
         add(for: client) { thread in
-            done(Self.hash(password, cost: thread.cost).map { .success($0) } ?? .failure(.unusablePassword))
+            done(Bcrypt.hash(password, cost: thread.cost).map { .success($0) } ?? .failure(.unusablePassword))
         } drop: {
             done(.failure(.tooManyRequests))
         }
@@ -54,7 +51,7 @@ final class PasswordThread: Sendable {
         _ done: @escaping @Sendable (Result<Bool, RPCStatus>) -> Void
     ) {
         add(for: client) { thread in
-            let isCorrect = Self.isCorrect(password, hash ?? thread.decoyHash())
+            let isCorrect = Bcrypt.isCorrect(password, hash ?? thread.decoyHash())
             done(.success(isCorrect && hash != nil))
         } drop: {
             done(.failure(.tooManyRequests))
@@ -86,27 +83,9 @@ final class PasswordThread: Sendable {
 
     private func decoyHash() -> String {
         decoy.withLock { decoy in
-            let hash = decoy ?? Self.hash([], cost: cost) ?? ""
+            let hash = decoy ?? Bcrypt.hash([], cost: cost) ?? ""
             decoy = hash
             return hash
         }
-    }
-
-    private static func hash(_ password: [UInt8], cost: Int) -> String? {
-        if password.count > maxPasswordBytes { return nil }
-        let salt = (0..<Int(MOONRAFT_BCRYPT_SALT_BYTES)).map { _ in UInt8.random(in: 0...255) }
-        var hash = [CChar](repeating: 0, count: Int(MOONRAFT_BCRYPT_HASH_BYTES))
-        guard moonraft_bcrypt_hash(password, password.count, Int32(cost), salt, &hash) == 0 else { return nil }
-        return String(decoding: hash.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-    }
-
-    /// Whether a string has the form of a bcrypt hash.
-    static func isHash(_ text: String) -> Bool {
-        text.utf8.count == Int(MOONRAFT_BCRYPT_HASH_BYTES) - 1
-            && ["$2a$", "$2b$", "$2y$"].contains { text.hasPrefix($0) }
-    }
-
-    private static func isCorrect(_ password: [UInt8], _ hash: String) -> Bool {
-        moonraft_bcrypt_verify(password, password.count, hash) == 1
     }
 }

@@ -66,7 +66,7 @@ extension Admission {
         var failure: RPCStatus?
         var outstanding = ids.count
         for id in ids {
-            context.keys(ofLease: id, atMost: limit) { [self] result in
+            context.keys(ofLease: id, for: evaluation?.identity.user ?? "", atMost: limit) { [self] result in
                 switch result {
                 case .success(let keys): found.add(id, keys)
                 case .failure(let status): failure = status

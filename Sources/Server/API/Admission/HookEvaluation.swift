@@ -11,7 +11,7 @@ final class HookEvaluation {
     /// Captured at the start, because a reload replaces the gate's chain.
     private let chain: HookChain
     private let method: Method
-    private let identity: PluginIdentity
+    let identity: PluginIdentity
     /// The method of the client's call, which may have made a request of another one.
     private let calledMethod: Method?
     private(set) var request: PluginRequest
@@ -70,7 +70,8 @@ final class HookEvaluation {
         let chosen = request.ops.filter { op in
             guard op.kind == .put, op.lease != 0, leases?.includes(op.lease) != true else { return false }
             // As at apply (StateMachine/Auth/LeaseAccess.swift), a write that changes nobody's access needs no permission.
-            return op.author == nil || ![op.key, request.cause(of: op)].contains { gate.lease(of: $0) == op.lease }
+            return op.author == nil
+                || ![op.key, request.cause(of: op) ?? op.key].contains { gate.lease(of: $0) == op.lease }
         }
         return Set(chosen.map(\.lease))
     }
@@ -184,8 +185,9 @@ final class HookEvaluation {
 
     private func draftAdditions(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
         // Without a change, a read or a requirement there is nothing to add. That is the usual case.
+        let missing = missingFollowers
         guard
-            hasChangedOperations || script != nil || request.isForced || chain.reads != nil
+            hasChangedOperations || script != nil || request.isForced || !missing.isEmpty || chain.reads != nil
                 || chain.requestRequirements != nil
         else {
             return nil
@@ -193,7 +195,7 @@ final class HookEvaluation {
         let now = Instant.now.uptime.inSeconds
         draft = request.additions(
             reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements,
-            call: script?.call.hook == .procedure ? script?.call.key : nil
+            user: identity.user, call: script?.call.hook == .procedure ? script?.call.key : nil
         ) {
             // A dry run takes no room in a lease.
             gate.leasePool.lease(for: $0, keys: calledMethod == .dryRun ? 0 : $1, now: now) {
@@ -204,11 +206,18 @@ final class HookEvaluation {
             draft = draft ?? Additions()
             draft?.timer = step
         }
-        if request.isForced {
+        if request.isForced || !missing.isEmpty {
             draft = draft ?? Additions()
-            draft?.missedBy = chain.missingFollowers
+            draft?.missedBy = missing
         }
         return draft?.leases.isEmpty == false ? rewrite(message) : nil
+    }
+
+    /// The plugins that do not see the keys which this request ends: it is forced, or their failure policy is open.
+    private var missingFollowers: [String] {
+        guard request.ops.contains(where: { $0.kind == .deleteRange }), gate.context.status.featureLevel >= .version06
+        else { return [] }
+        return chain.missingFollowers
     }
 
     /// Holds the request back if its entry would have a conflict, or if another member has claimed its keys. Otherwise

@@ -10,6 +10,8 @@ final class ScriptRequest {
     private let step: TimerStep?
     /// Whether the end of a run is recorded. Release 0.5 would drop that.
     private let recordsEnd: Bool
+    /// Whether the run goes on when the script has returned no cursor, with the next missed end.
+    var repairsEach = false
     /// What the last evaluation has returned: JSON from a procedure, otherwise a cursor.
     var result: [UInt8]?
     var notes = HookNotes()
@@ -31,14 +33,14 @@ final class ScriptRequest {
     /// The state of the timer or job once the entry of the last evaluation is applied.
     var timerStep: TimerStep? {
         guard var step else { return nil }
-        step.state.cursor = isCutOff ? nil : result
+        step.state.cursor = isCutOff ? nil : result ?? (repairsEach ? [] : nil)
         step.state.job?.findings = notes.findings
         step.state.job?.findingCount &+= notes.findingCount
         step.state.job?.isCancelled = isCutOff
         step.state.job?.failure = isCutOff ? cutOffReason : ""
         if result != nil {
             step.kind = .advance
-        } else if recordsEnd {
+        } else if recordsEnd, !repairsEach {
             let version = step.state.version
             step.state.completedAt = timeSince1970().wholeMilliseconds
             step.state.job?.completedVersion = version

@@ -146,7 +146,10 @@ final class LoopContext {
     }
 
     /// The keys of a lease on this member. The result is nil if the lease does not exist.
-    func keys(ofLease id: Int64, atMost limit: Int, _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void) {
+    func keys(
+        ofLease id: Int64, for user: String = "", atMost limit: Int,
+        _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void
+    ) {
         let query = PendingQuery(loopIndex: loop.index) { response in
             switch response {
             case .leaseKeys(let keys): body(.success(keys))
@@ -154,7 +157,7 @@ final class LoopContext {
             default: preconditionFailure("a query for the keys of a lease got \(response)")
             }
         }
-        if !node.leaseKeys(id, atMost: limit, query, turns) { body(.failure(.tooManyRequests)) }
+        if !node.leaseKeys(id, for: user, atMost: limit, query, turns) { body(.failure(.tooManyRequests)) }
     }
 
     /// The maximum number of bytes of waiting messages on one event loop. Further requests are rejected.

@@ -173,6 +173,10 @@ extension RPCStatus {
         case .importing: self.init(ApplyError.importing)
         case .awaitingRevision:
             self.init(.unavailable, "moonraft: the restored cluster waits for its first leader", reason: .noLeader)
+        case .awaitingUsers:
+            self.init(
+                .unavailable, "moonraft: the cluster serves clients once it has formed and has its declared users",
+                reason: .noLeader)
         case .repairing: self = .repairing
         case .stalled: self = .notServing("has stopped applying, probably because its disk hangs")
         case .otherHistory: self = .notServing("belongs to another history than its cluster")

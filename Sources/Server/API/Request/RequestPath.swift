@@ -66,9 +66,7 @@ final class RequestPath {
         let serving = context.status.serving
         if serving.level == .nothing { context.loop.checkAvailabilitySoon() }
         if serving.level != .nothing, context.isLearner, method?.isServedByLearner != true { return .notForLearner }
-        if let status = RPCStatus(serving), serving.level == .nothing || method?.isAdministration != true {
-            return status
-        }
+        if let status = RPCStatus(serving), !serving.admits(method, from: call.peer) { return status }
         // The leader watch holds streams for a moment before it rejects them.
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }
@@ -79,5 +77,14 @@ final class RequestPath {
         }
         if isSound == nil { clientVersions.count(nil, isUnary: isUnary) }
         return isSound == false ? RPCStatus(.invalidArgument, "etcdserver: invalid client api version") : nil
+    }
+}
+
+extension Serving {
+    /// Whether a member that serves no clients accepts a call all the same.
+    fileprivate func admits(_ method: Method?, from peer: PeerAddress) -> Bool {
+        guard level != .nothing, let method, method.isAdministration else { return false }
+        // Everybody is an administrator while authentication is off.
+        return self != .awaitingUsers || peer.isAdminSocket || [.healthCheck, .healthWatch, .status].contains(method)
     }
 }

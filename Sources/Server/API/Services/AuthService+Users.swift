@@ -43,14 +43,14 @@ extension AuthService {
                 let hash = Base64.decode(hashed.utf8).flatMap({
                     String(validating: $0, as: UTF8.self)
                 }),
-                PasswordThread.isHash(hash)
+                Bcrypt.isHash(hash)
             else {
                 return request.reject(RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
             }
             return propose(hash)
         }
         let bytes = [UInt8](password.utf8)
-        if bytes.count > PasswordThread.maxPasswordBytes || bytes.contains(0) {
+        if bytes.count > Bcrypt.maxPasswordBytes || bytes.contains(0) {
             return request.reject(.unusablePassword)
         }
         let loop = context.loop
@@ -183,5 +183,5 @@ extension AuthService {
 extension RPCStatus {
     static let unusablePassword = RPCStatus(
         .invalidArgument,
-        "moonraft: a password has at most \(PasswordThread.maxPasswordBytes) bytes, and none of them is zero")
+        "moonraft: a password has at most \(Bcrypt.maxPasswordBytes) bytes, and none of them is zero")
 }

@@ -86,7 +86,7 @@ final class AuthService {
         }
         let loop = context.loop
         passwords.check(
-            Array(login.password.utf8.prefix(PasswordThread.maxPasswordBytes)), against: hash,
+            Array(login.password.utf8.prefix(Bcrypt.maxPasswordBytes)), against: hash,
             for: request.call
         ) { result in
             loop.eventLoop.execute { loop.batch { back.body(result) } }

@@ -13,6 +13,8 @@ import NIOCore
 final class TimerService {
     /// How soon it notices that this member leads, or that an operator has begun a job.
     private static let maxSleep = TimeAmount.seconds(1)
+    /// The same while there is no leader. A member must notice that a plugin is missing before it has served for long.
+    private static let startSleep = TimeAmount.milliseconds(20)
     /// The pauses after failed steps.
     private static let pauses = Backoff(first: .seconds(1), max: .seconds(60))
     private let path: RequestPath
@@ -29,7 +31,7 @@ final class TimerService {
     init(_ path: RequestPath, _ gate: PolicyGate) {
         self.path = path
         self.gate = gate
-        wake(in: Self.maxSleep)
+        wake(in: .zero)
         // A job must notice even a short time in which its plugin is not enforced.
         let loop = context.loop
         let check = LoopContinuation(on: loop) { [weak self] (_: Void) in self?.check() }
@@ -44,7 +46,7 @@ final class TimerService {
 
     /// Starts the steps that are due.
     private func check() {
-        var delay = Self.maxSleep
+        var delay = context.status.hasLeader && context.status.serving == .yes ? Self.maxSleep : Self.startSleep
         defer { if !context.isStopping { wake(in: delay) } }
         guard context.status.leader.load(ordering: .relaxed) == context.node.memberID.rawValue, !context.isStopping,
             context.status.serving == .yes
@@ -68,7 +70,7 @@ final class TimerService {
                 case .begin(let state): record(state, of: script)
                 case .run(var state, let cursor):
                     state.cursor = cursor
-                    run(TimerStep(timer: script.name, state: state), of: script, table)
+                    run(TimerStep(timer: script.name, state: state), of: script)
                 }
             }
             for (function, schedule) in plugin.jobs where hasJobs {
@@ -101,8 +103,34 @@ final class TimerService {
             record(.beginningJob(after: last, version: job.plugin.version, revision: revision, now: now), of: job)
         } else if var state = last?.following, state.job != nil, state.cursor != nil {
             state.steps &+= 1
-            run(TimerStep(timer: job.name, state: state, kind: schedule.repairs ? .repair : .advance), of: job, table)
+            if schedule.repairs == .each { return repairNextMiss(job, state, table.missed[job.plugin.id], now: now) }
+            run(TimerStep(timer: job.name, state: state, kind: schedule.repairs == .all ? .repair : .advance), of: job)
         }
+    }
+
+    /// Takes a step of a job that repairs one missed end after the other. What cannot be repaired becomes a finding.
+    private func repairNextMiss(_ job: Script, _ next: TimerState, _ missed: MissedEnds?, now: Int64) {
+        var state = next
+        guard let missed, let end = missed.recent.first else {
+            state.cursor = nil
+            state.completedAt = now
+            state.job?.completedVersion = next.version
+            return record(state, of: job)
+        }
+        let unknown = missed.count - UInt64(missed.recent.count)
+        let compacted = missed.recent.prefix { $0.revision <= context.node.store.compactRevision }
+        guard unknown > 0 || !compacted.isEmpty else {
+            state.job?.revision = end.revision
+            return run(TimerStep(timer: job.name, state: state, kind: .repair), of: job, repairing: end)
+        }
+        let last = compacted.last?.revision ?? end.revision - 1
+        let text =
+            "\(unknown + UInt64(compacted.count)) missed ends up to revision \(last) are no longer known, or compacted"
+        state.cursor = []
+        state.job?.revision = last
+        state.job?.findings = [JobState.Finding(key: [], text: text)]
+        state.job?.findingCount &+= 1
+        record(state, of: job, kind: .abandon)
     }
 
     /// Records which jobs belong to a plugin that is not enforced now.
@@ -120,19 +148,21 @@ final class TimerService {
 
     // MARK: Steps
 
-    /// Records from when on a timer counts, or that a job begins.
-    private func record(_ state: TimerState, of script: Script) {
+    /// Takes a step without the script, such as the beginning of a job, or the time from which a timer counts.
+    private func record(_ state: TimerState, of script: Script, kind: TimerStep.Kind = .advance) {
         running.insert(script.name)
-        context.propose(Command.step(TimerStep(timer: script.name, state: state), under: gate.activation)) { [self] in
+        context.propose(Command.step(TimerStep(timer: script.name, state: state, kind: kind), under: gate.activation)) {
+            [self] in
             finished(script, $0)
         }
     }
 
-    private func run(_ step: TimerStep, of script: Script, _ table: TimerTable) {
+    private func run(_ step: TimerStep, of script: Script, repairing missed: MissedEnds.End? = nil) {
         running.insert(script.name)
         let call = ScriptCall(
-            step: script.function, of: script.plugin.id, step.state, missed: table.missed[script.plugin.id])
+            step: script.function, of: script.plugin.id, step.state, missed: missed)
         let scriptRequest = ScriptRequest(call, step: step, recordsEnd: context.status.featureLevel >= .version06)
+        scriptRequest.repairsEach = missed != nil
         let client = OriginalClient(.withoutClient(Method.call.id, on: context.loop), as: call.timerIdentity)
         let admission = Admission(Request(client.call, path), .call, AdmissionCheck.ownHooks, for: client)
         admission.script = scriptRequest
@@ -169,7 +199,9 @@ final class TimerService {
         guard var state = last?.following, state.job != nil, state.cursor != nil, failure.code != .unavailable else {
             return
         }
-        state.job?.failure = failure.message
+        // A policy that rejects a write of the step may not name the key.
+        let cursor = HookScope.shown(state.cursor ?? [])
+        state.job?.failure = failure.message + (cursor.isEmpty ? "" : " (at the cursor \"\(cursor)\")")
         context.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { _ in }
     }
 }

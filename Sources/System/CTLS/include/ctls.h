@@ -156,10 +156,12 @@ int ctls_certificate_info(
 // When the first of the revocation lists should have been replaced; 0 if none says so.
 int64_t ctls_revocations_expiry(struct ctls_bytes lists);
 
-// Makes a key and a self-signed certificate, for these host names and addresses, both in PEM. The caller frees them
-// with free(3). Returns 0, or -1 with the reason in `message`.
-int ctls_make_self_signed(
-    const char *_Nullable const *_Nonnull hosts, size_t host_count, int64_t valid_seconds,
+// Makes a key and a certificate for these host names and addresses, both in PEM. The caller frees them with free(3).
+// `usages` are extended key usages in OpenSSL's syntax. Without an issuer, the certificate signs itself and is an authority.
+// Returns 0, or -1 with the reason in `message`.
+int ctls_make_certificate(
+    const char *_Nonnull common_name, const char *_Nullable const *_Nullable hosts, size_t host_count,
+    const char *_Nonnull usages, int64_t valid_seconds, struct ctls_bytes issuer, struct ctls_bytes issuer_key,
     char *_Nullable *_Nonnull certificate, char *_Nullable *_Nonnull key, char *_Nonnull message);
 
 #endif

@@ -1,7 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
-import MoonraftTOML
+import MoonraftAccounts
 import MoonraftWire
 import SwiftProtobuf
 
@@ -30,18 +30,16 @@ struct AuthApplyCommand: ClientCommand {
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        let wanted: Accounts
+        var wanted: Accounts
         do {
-            wanted = try Accounts(
-                TOMLDocument.parse(text: ConfigurationFile.read(file), file: file),
-                directory: file.lastIndex(of: "/").map { String(file[...$0]) } ?? "",
-                environment: ProcessInfo.processInfo.environment)
+            wanted = try Accounts(file: file, environment: ProcessInfo.processInfo.environment)
         } catch {
             throw .badArguments("\(error)")
         }
         if prune, wanted.users.isEmpty, wanted.roles.isEmpty {
             throw .badArguments("\(file) declares no user and no role, so --prune would delete all of them")
         }
+        if prune { wanted.prunes = true }
         for _ in 1..<Self.maxAttempts {
             let session = try await logIn(wanted)
             do {
@@ -76,7 +74,7 @@ struct AuthApplyCommand: ClientCommand {
     private func apply(_ wanted: Accounts, _ session: Session) async throws(CommandError) {
         let caller: String? = if case .password(let user, _) = session.options.credentials?.kind { user } else { nil }
         let present = try await read(session, verifying: wanted)
-        let changes = AccountChange.plan(from: present, to: wanted, prunes: prune, caller: caller)
+        let changes = AccountChange.plan(from: present, to: wanted, caller: caller)
         for change in changes {
             if !dryRun { try await make(change, session) }
             session.line(dryRun ? "would \(change)" : "\(change)")

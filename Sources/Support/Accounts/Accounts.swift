@@ -3,28 +3,44 @@ import MoonraftTOML
 import MoonraftWire
 
 /// Users and roles, as a file declares them or as a cluster has them.
-struct Accounts: Equatable {
-    struct User: Equatable {
+package struct Accounts: Equatable, Sendable {
+    package struct User: Equatable, Sendable {
         /// Nil if the file gives none. A cluster never tells it.
-        var password: String?
-        var roles: Set<String> = []
+        package var password: String?
+        package var roles: Set<String>
+
+        package init(password: String? = nil, roles: Set<String> = []) {
+            self.password = password
+            self.roles = roles
+        }
     }
 
+    /// bcrypt ignores further bytes.
+    static let maxPasswordBytes = 72
+
     /// Nil leaves authentication as it is.
-    var isEnabled: Bool?
-    var roles: [String: [Authpb_Permission]] = [:]
-    var users: [String: User] = [:]
+    package var isEnabled: Bool?
+    package var roles: [String: [Authpb_Permission]] = [:]
+    package var users: [String: User]
+    /// Whether the users and roles that are not listed must be deleted. Root stays.
+    package var prunes = false
+
+    package init(isEnabled: Bool?, users: [String: User] = [:]) {
+        self.isEnabled = isEnabled
+        self.users = users
+    }
 }
 
 extension Accounts {
-    /// Reads a file for `auth apply`, and the passwords that it names.
+    /// Reads a file of users and roles, and the passwords that it names.
     ///
-    /// - Parameter directory: where relative paths of password files start.
     /// - Throws: the first error, with its line and column.
-    init(_ table: TOMLTable, directory: String, environment: [String: String]) throws(ConfigurationError) {
-        let root = TOMLReader(table, path: "")
-        try root.allow(["enabled", "role", "user"])
-        isEnabled = try root.boolean("enabled")
+    package init(file: String, environment: [String: String]) throws(ConfigurationError) {
+        let root = TOMLReader(try TOMLDocument.parse(text: ConfigurationFile.read(file), file: file), path: "")
+        let directory = file.lastIndex(of: "/").map { String(file[...$0]) } ?? ""
+        try root.allow(["enabled", "prune", "role", "user"])
+        self.init(isEnabled: try root.boolean("enabled"))
+        prunes = try root.boolean("prune") ?? false
         for role in try root.tables("role") {
             try role.allow(["name", "permissions"])
             var permissions: [Authpb_Permission] = []
@@ -49,6 +65,9 @@ extension Accounts {
         }
         if isEnabled == true, users["root"]?.roles.contains("root") != true {
             throw root.error("enabled", "needs a user \"root\" with the role \"root\"")
+        }
+        if prunes, users.isEmpty, roles.isEmpty {
+            throw root.error("prune", "the file declares no user and no role, so this would delete all of them")
         }
     }
 }
@@ -88,6 +107,9 @@ extension TOMLReader {
         // Editors end a file with a line break.
         let password = String(text.last?.isNewline == true ? text.dropLast() : text[...])
         if password.isEmpty { throw error(key, "the password is empty or missing") }
+        guard password.utf8.count <= Accounts.maxPasswordBytes, !password.utf8.contains(0) else {
+            throw error(key, "a password has at most \(Accounts.maxPasswordBytes) bytes, and none of them is zero")
+        }
         return password
     }
 }
@@ -96,22 +118,26 @@ extension Authpb_Permission {
     fileprivate init(_ entry: TOMLReader) throws(ConfigurationError) {
         self.init()
         try entry.allow(["access", "key", "range-end", "prefix"])
-        guard let type = try? RoleCommands.permissionType(entry.string("access") ?? "") else {
+        let access = try entry.string("access")?.lowercased()
+        guard let type = TypeEnum.allCases.first(where: { "\($0)" == access }) else {
             throw entry.error("access", "expected \"read\", \"write\" or \"readwrite\"")
         }
         let first = try entry.string("key")
         let end = try entry.string("range-end")
         let prefix = try entry.string("prefix")
-        let words = [prefix, first, end].compactMap { $0.map { Array($0.utf8) } }
-        guard (first == nil) != (prefix == nil), first != "", end != "",
-            let span = try? PermissionSpan(words, prefix: prefix != nil, fromKey: false)
-        else { throw entry.error("key", "expected a prefix, or a key with or without range-end") }
-        if end != nil, !span.key.lexicographicallyPrecedes(span.end) {
-            throw entry.error("range-end", "must come after the key")
+        guard (first == nil) != (prefix == nil), first != "", end != "", prefix == nil || end == nil else {
+            throw entry.error("key", "expected a prefix, or a key with or without range-end")
         }
         permType = type
-        key = span.key
-        rangeEnd = span.end
+        key = Data((first ?? prefix ?? "").utf8)
+        rangeEnd = Data((end ?? "").utf8)
+        if end != nil, !key.lexicographicallyPrecedes(rangeEnd) {
+            throw entry.error("range-end", "must come after the key")
+        }
+        guard prefix != nil else { return }
+        // UTF-8 has no byte 0xFF, so nothing overflows. A zero byte is the first key, and as an end it means no end.
+        rangeEnd = key.last.map { key.dropLast() + [$0 + 1] } ?? Data([0])
+        if key.isEmpty { key = Data([0]) }
     }
 
     func hasSameKeys(as other: Authpb_Permission) -> Bool { key == other.key && rangeEnd == other.rangeEnd }

@@ -1,7 +1,7 @@
 import MoonraftWire
 
 /// One call that brings the users and roles of a cluster closer to those of a file.
-enum AccountChange: Equatable {
+package enum AccountChange: Equatable {
     case enable, disable
     case addRole(String), deleteRole(String)
     case grant(Authpb_Permission, to: String), revoke(Authpb_Permission, from: String)
@@ -14,9 +14,8 @@ enum AccountChange: Equatable {
     ///
     /// - Parameters:
     ///   - present: has the password of a user only if it is known to be the wanted one.
-    ///   - prunes: whether users and roles that `wanted` lacks are deleted. Root stays.
     ///   - caller: a new password or a deletion ends the sessions of a user, so the caller's comes last.
-    static func plan(from present: Accounts, to wanted: Accounts, prunes: Bool, caller: String?) -> [AccountChange] {
+    package static func plan(from present: Accounts, to wanted: Accounts, caller: String? = nil) -> [AccountChange] {
         var roles = wanted.roles
         if wanted.users.values.contains(where: { $0.roles.contains("root") }) {
             roles["root"] = roles["root"] ?? present.roles["root"] ?? []
@@ -41,7 +40,7 @@ enum AccountChange: Equatable {
             granting += user.roles.subtracting(old?.roles ?? []).sorted().map { .giveRole($0, to: name) }
             revoking += (old?.roles ?? []).subtracting(user.roles).sorted().map { .takeRole($0, from: name) }
         }
-        if prunes {
+        if wanted.prunes {
             revoking += present.users.keys.filter { $0 != "root" && wanted.users[$0] == nil }.sorted().map(deleteUser)
             revoking += present.roles.keys.filter { $0 != "root" && roles[$0] == nil }.sorted().map(deleteRole)
         }
@@ -52,7 +51,7 @@ enum AccountChange: Equatable {
 }
 
 extension AccountChange: CustomStringConvertible {
-    var description: String {
+    package var description: String {
         switch self {
         case .enable: "enable authentication"
         case .disable: "disable authentication"
@@ -73,6 +72,6 @@ extension AccountChange: CustomStringConvertible {
         let end = permission.rangeEnd
         let quoted = [key, end].map { String(decoding: $0, as: UTF8.self).debugDescription }
         let keys = end.isEmpty ? quoted[0] : "[\(quoted[0]), \(quoted[1]))"
-        return "\(permission.permType.text.lowercased()) on \(keys)"
+        return "\(permission.permType) on \(keys)"
     }
 }

@@ -1,0 +1,46 @@
+import NIOCore
+import NIOSSL
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
+extension NIOSSLCertificate {
+    /// OpenSSL's trust settings for servers in DER: `SEQUENCE { SEQUENCE { id-kp-serverAuth } }`.
+    private static let trustedForServers: [UInt8] = [0x30, 12, 0x30, 10, 0x06, 8, 0x2B, 6, 1, 5, 5, 7, 3, 1]
+
+    var dnsNames: [String] {
+        _subjectAlternativeNames().filter { $0.nameType == .dnsName }.map {
+            String(decoding: $0.contents, as: UTF8.self)
+        }
+    }
+
+    var isValidNow: Bool {
+        let now = Int(Date().timeIntervalSince1970)
+        return notValidBefore <= now && now <= notValidAfter
+    }
+
+    /// Whether it lists a host name or an IP address.
+    func names(_ host: String) -> Bool {
+        guard let address = try? SocketAddress(ipAddress: host, port: 0) else {
+            return TLSHandshakeHandler.covers(dnsNames, host)
+        }
+        return _subjectAlternativeNames().contains {
+            $0.nameType == .ipAddress
+                && (try? SocketAddress(packedIPAddress: ByteBuffer(bytes: $0.contents), port: 0)) == address
+        }
+    }
+
+    /// The same certificate, at which a chain may end even if it is no root. That is Go's rule for every trusted certificate.
+    /// BoringSSL needs the mark of `openssl x509 -addtrust serverAuth` for it.
+    var asTrustAnchor: NIOSSLCertificate {
+        guard let der = try? toDERBytes() else { return self }
+        let text = Data(der + Self.trustedForServers).base64EncodedString(options: [
+            .lineLength64Characters, .endLineWithLineFeed,
+        ])
+        let pem = "-----BEGIN TRUSTED CERTIFICATE-----\n\(text)\n-----END TRUSTED CERTIFICATE-----\n"
+        return (try? NIOSSLCertificate.fromPEMBytes(Array(pem.utf8)).first) ?? self
+    }
+}

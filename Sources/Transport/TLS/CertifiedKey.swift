@@ -1,0 +1,52 @@
+import CMoonraftTLS
+import Glibc
+
+/// A private key with its certificate, both in PEM.
+package struct CertifiedKey: Sendable {
+    package enum Usage: String, Sendable, Codable, CaseIterable {
+        case serverAuth, clientAuth
+    }
+    package let certificate: [UInt8]
+    package let key: [UInt8]
+
+    package struct Failure: Error, CustomStringConvertible {
+        package let description: String
+    }
+
+    package init(certificate: [UInt8], key: [UInt8]) {
+        self.certificate = certificate
+        self.key = key
+    }
+
+    /// Generates a key on the curve P-256.
+    ///
+    /// - Parameters:
+    ///   - hosts: the names and addresses it is valid for.
+    ///   - seconds: how long it is valid.
+    ///   - issuer: nil for an authority that signs itself.
+    package init(
+        commonName: String = "", hosts: [String], usages: [Usage] = Usage.allCases, validFor seconds: Int64,
+        issuer: CertifiedKey? = nil
+    ) throws(Failure) {
+        var certificate: UnsafeMutablePointer<CChar>?
+        var key: UnsafeMutablePointer<CChar>?
+        var message = [CChar](repeating: 0, count: Int(CTLS_MESSAGE_BYTES))
+        let purposes = usages.map(\.rawValue).joined(separator: ",")
+        let result = withTexts(hosts) { names in
+            (issuer?.certificate ?? []).withBytes { issuerCertificate in
+                (issuer?.key ?? []).withBytes { issuerKey in
+                    ctls_make_certificate(
+                        commonName, names.baseAddress, hosts.count, purposes, seconds, issuerCertificate, issuerKey,
+                        &certificate, &key, &message)
+                }
+            }
+        }
+        defer {
+            free(certificate)
+            free(key)
+        }
+        guard result == 0, let certificate, let key else { throw Failure(description: String(nullTerminated: message)) }
+        self.certificate = Array(String(cString: certificate).utf8)
+        self.key = Array(String(cString: key).utf8)
+    }
+}

@@ -1,0 +1,44 @@
+"""moonctl, and so the Swift library, trusts the certificates that etcdctl trusts."""
+
+import pytest
+
+from harness import ETCDCTL_35, Server, free_port, moonctl_binary, run
+
+pytestmark = pytest.mark.moonraft
+
+NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+#: `issue NAME SUBJECT ISSUER EXTENSION` makes a certificate. The file `expired.crt` is the root before its renewal.
+CERTIFICATES = """
+root() { openssl req -x509 %(key)s -days 2 -subj /CN=$2 -keyout $1.key -out $1.crt; }
+issue() { openssl req -x509 %(key)s -days 2 -subj /CN=$2 -keyout $1.key -out $1.crt -CA $3.crt -CAkey $3.key -addext "$4" -addext "$5"; }
+root root company; root namesake company; root stranger stranger
+issue issuing issuing root basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
+issue sibling sibling root basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
+for name in server other; do issue $name issuing issuing basicConstraints=CA:FALSE subjectAltName=IP:127.0.0.1,DNS:*.service; done
+openssl x509 -in root.crt -key root.key -days -1 -out expired.crt
+cat server.crt issuing.crt >chain.crt
+""" % {"key": NEW_KEY}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory, binary):
+    directory = tmp_path_factory.mktemp("trust")
+    run(["sh", "-ec", "cd %s\n%s" % (directory, CERTIFICATES)])
+    member = Server(directory, flags=["--cert-file", str(directory / "chain.crt"), "--key-file", str(directory / "server.key")])
+    member.secure_url = "https://127.0.0.1:%d" % free_port()
+    member.flags += ["--listen-client-urls", member.url + "," + member.secure_url]
+    yield member.start()
+    member.kill()
+
+
+@pytest.mark.parametrize("trusted, is_valid", [
+    ("root", True), ("issuing", True), ("server", True), ("namesake root", True), ("expired root", True), ("other root", True),
+    ("stranger", False), ("namesake", False), ("sibling", False), ("other", False), ("expired", False)])
+def test_moonctl_agrees_with_etcdctl(server, tmp_path, trusted, is_valid):
+    bundle = tmp_path / "trusted.crt"
+    bundle.write_text("".join((server.directory / (name + ".crt")).read_text() for name in trusted.split()))
+    arguments = ["--endpoints", server.secure_url, "--cacert", bundle, "get", "a"]
+    result = run([moonctl_binary(), *arguments], check=False)
+    assert (result.returncode == 0) == is_valid, result.stderr
+    patience = [] if is_valid else ["--command-timeout", "300ms"]
+    assert (run([ETCDCTL_35, *patience, *arguments], env={"ETCDCTL_API": "3"}, check=False).returncode == 0) == is_valid
