@@ -15,10 +15,8 @@ for rules in alerts.yml recording.yml; do
     } >"$target/helm/moonraft/files/$rules"
 done
 
-# Published manifests must not contain keys, so they expect the peer certificate in a Secret. Helm's versions differ in
-# their empty lines.
+# Helm's versions differ in their empty lines.
 {
     echo "# Rendered from deploy/helm/moonraft by scripts/render-manifests.sh. See docs/operating/kubernetes.md."
-    helm template moonraft "$deploy/helm/moonraft" --namespace moonraft \
-        --set tls.peers.source=secret,tls.peers.secretName=moonraft-peer-tls | sed '/^# Source: /d; /^$/d'
+    helm template moonraft "$deploy/helm/moonraft" --namespace moonraft | sed '/^# Source: /d; /^$/d'
 } >"$target/kubernetes/moonraft.yaml"

@@ -71,6 +71,7 @@ else
     [[ " ${failed[*]} " != *" builds "* ]] || exit 1
     stage "unit tests" scripts/watch-tests.py swift test --skip-build "${debug[@]}"
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+    stage chart scripts/test-chart.sh
     stage simulation simulate 200
     stage library scripts/watch-tests.py scripts/test-library.sh
     stage "end-to-end tests" end_to_end bin -m "not long"

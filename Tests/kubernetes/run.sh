@@ -21,7 +21,7 @@ case "${1:-}" in in | down) exec python3 Tests/kubernetes/support/lab.py "$@" ;;
 
 # ---- tools ----
 scripts/install-deps.sh curl iproute2 procps python3 python3-venv
-conda=(kubernetes-{server,node,client}=1.34.3 kubernetes-helm runc cni-plugins)
+conda=(kubernetes-{server,node,client}=1.34.3 runc cni-plugins)
 # Debian's containerd would start a service if it were installed, so it is only unpacked.
 debian=(containerd iptables libip4tc2 libip6tc2 libnetfilter-conntrack3 libnfnetlink0)
 if [ "$(cat "$work/fetched" 2>/dev/null)" != "${conda[*]} ${debian[*]}" ]; then
@@ -34,6 +34,8 @@ if [ "$(cat "$work/fetched" 2>/dev/null)" != "${conda[*]} ${debian[*]}" ]; then
 fi
 [ -x .build-etcd-newest/usr/bin/etcd ] || scripts/debian-etcd.sh >/dev/null
 python="$(scripts/venv.sh)"
+HELM_3="$(scripts/helm.sh 3)" HELM_4="$(scripts/helm.sh 4)"
+export HELM_3 HELM_4 PATH="$(dirname "$HELM_4"):$PATH"
 
 # ---- tests ----
 if [ "${1:-}" = --no-build ]; then

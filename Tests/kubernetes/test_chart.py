@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import os
+import random
 import re
 
 import pytest
@@ -40,15 +42,13 @@ def new_release(cluster, namespace=None):
 
 @pytest.fixture
 def release(cluster, images):
-    """A release that is not yet installed. Its values enable TLS, users and a plugin."""
+    """A release that is not yet installed. Its values add a user and a plugin."""
     with new_release(cluster) as release:
         publish_gate(release, "first version")
         release.values = {
             "image": {"repository": images.moonraft.repository},
             "resources": {"requests": {"cpu": "10m"}},
-            "tls": {"clients": {"source": "helm"}},
             "auth": {
-                "enabled": True,
                 "roles": {"app": [{"access": "readwrite", "prefix": "/app/"}]},
                 "users": {"web": {"roles": ["app"]}},
             },
@@ -109,12 +109,12 @@ def test_an_upgrade_applies_changed_users_and_keeps_the_generated_secrets(releas
     release.deploy(tls={"clients": {"source": "helm", "requireCertificates": True}})
     release.wait_for_size(3)
     generated = [("peer-tls", "tls.key"), ("server-tls", "tls.key"), ("root-tls", "tls.key"), ("user-root", "password")]
-    before = [release.secret(*entry) for entry in generated], release.containers()
+    before = [release.secret(*entry) for entry in generated]
 
-    release.deploy(auth={"enabled": True, "prune": True, "users": {"batch": {"noPassword": True}}})
+    release.deploy(auth={"prune": True, "users": {"batch": {"noPassword": True}}})
 
-    assert release.moonctl("user", "list").split() == ["batch", "root"]
-    assert ([release.secret(*entry) for entry in generated], release.containers()) == before
+    wait_until("the users are those of the values", lambda: release.moonctl("user", "list").split() == ["batch", "root"])
+    assert [release.secret(*entry) for entry in generated] == before
 
 
 def test_an_upgrade_renews_a_deleted_certificate_and_applies_a_changed_password(store):
@@ -126,7 +126,7 @@ def test_an_upgrade_renews_a_deleted_certificate_and_applies_a_changed_password(
 
     assert store.secret("peer-tls", "ca.crt") == authority and store.secret("peer-tls", "tls.key") != key
     assert store.secret("user-web", "password") == "new"
-    assert store.moonctl_as("web", "put", "/app/a", "1") == "OK\n"
+    wait_until("the new password works", lambda: store.moonctl_as("web", "put", "/app/a", "1") == "OK\n")
     store.kubectl("delete", "pod", f"{NAME}-1")
     store.wait_for_size(3)
 
@@ -143,15 +143,20 @@ def test_a_new_installation_continues_with_the_data_of_the_old_one(store):
 
 def test_the_manifests_work_without_helm(cluster, images):
     with new_release(cluster, namespace="moonraft") as release:
-        guide = (ROOT / "docs/operating/kubernetes.md").read_text().split("## Without Helm")[1]
-        certificate_commands = re.search(r"```sh\n(openssl .*?)```", guide, re.S)[1]
-        cluster.node.shell(f'cd "$(mktemp --directory)"\n{certificate_commands}')
         manifests = (ROOT / "deploy/kubernetes/moonraft.yaml").read_text()
         manifests = manifests.replace('image: "moonraft:', f'image: "{images.moonraft.repository}:')
         release.kubectl("apply", "--filename=-", input=manifests)
 
         release.wait_for_size(3)
-        assert cluster.node.run("moonctl", f"--endpoints={release.service}:2379", "put", "a", "1") == "OK\n"
+        wait_until("the Service works", lambda: release.moonctl_as("root", "put", "a", "1") == "OK\n")
+
+
+def test_the_commands_in_the_notes_work_at_once(release):
+    notes = release.deploy("--wait").split("NOTES:")[1]
+    listing, forwarding, *commands = re.findall(r"^    (\S.*)$", notes, re.M)
+    script = [f"cd $(mktemp --directory); {listing}; {forwarding} >forwarding & trap 'kill $!' EXIT",
+              "until grep -q Forwarding forwarding; do sleep 0.1; done", *commands]
+    assert release.cluster.node.shell("\n".join(script), timeout=60).endswith("OK\n")
 
 
 # ---- changes ----
@@ -189,9 +194,60 @@ def test_a_new_image_rolls_out(store, cluster, images):
     assert store.members() == members
 
 
-def test_an_upgrade_may_not_shrink_the_cluster_and_restart_it_at_once(store):
-    with pytest.raises(AssertionError, match="make two upgrades"):
-        store.deploy(size=1, settings={"log": {"level": "debug"}})
+@pytest.mark.parametrize("helm", [3, 4])
+def test_a_rollback_that_shrinks_and_restarts_the_cluster_keeps_the_quorum_and_a_changed_password(release, helm):
+    release.helm_major = helm
+    release.deploy("--wait", size=1)
+    release.deploy("--wait", size=3, settings={"log": {"level": "warn"}})
+    release.wait_for_size(3)
+    release.kubectl("patch", "secret", f"{NAME}-user-root", "--patch", json.dumps({"stringData": {"password": "new"}}))
+
+    with release.writing("web", "/app/") as report, timed("roll back"):
+        release.helm("rollback", NAME, "1", "--wait")
+        release.wait_for_size(1)
+
+    assert report["lost"] == 0 and release.secret("user-root", "password") == "new"
+    assert release.moonctl_as("root", "put", "a", "1") == "OK\n"
+
+
+def test_two_members_upgrade_within_helms_timeout(release):
+    release.deploy("--wait", size=2)
+    release.wait_for_size(2)
+    with timed("upgrade two members", limit=300):
+        release.deploy("--wait", settings={"log": {"level": "warn"}})
+
+
+@pytest.mark.timeout(7200)
+@pytest.mark.parametrize("helm", [3, 4])
+def test_a_random_walk_of_upgrades_and_rollbacks_loses_no_write(release, cluster, images, helm):
+    """WALK_SEED repeats a walk, and WALK_STEPS shortens it."""
+    release.helm_major = helm
+    release.deploy("--wait", size=3)
+    seed = int(os.environ.get("WALK_SEED", random.randrange(10**6)))
+    chance, revisions = random.Random(seed), [dict(release.values)]
+    cluster.node.load(images.moonraft.tagged("next"))
+    users = {"web": {"roles": ["app"]}}
+    choices = {
+        "size": [1, 2, 3, 3, 5],
+        "image": [{"repository": images.moonraft.repository, "tag": tag} for tag in ["", "next"]],
+        "auth": [{**release.values["auth"], "prune": True, "users": {**users, **more}} for more in [{}, {"shop": {}}]],
+        "settings": [{}, {"log": {"level": "warn"}}],
+    }
+    with release.writing("web", "/app/") as report:
+        for step in range(int(os.environ.get("WALK_STEPS", 30))):
+            with timed(f"seed {seed}, Helm {release.helm_major}, step {step}"):
+                if chance.randrange(3) == 0 and len(revisions) > 1:
+                    target = chance.randrange(len(revisions) - 1)
+                    release.values = dict(revisions[target])
+                    print("rollback to", {key: release.values.get(key) for key in choices}, flush=True)
+                    release.helm("rollback", NAME, str(target + 1), "--history-max=0", "--wait")
+                else:
+                    changes = {key: chance.choice(choices[key]) for key in chance.sample(sorted(choices), 2)}
+                    print("upgrade with", changes, flush=True)
+                    release.deploy("--history-max=0", "--wait", **changes)
+                release.wait_for_size(release.values["size"])
+            revisions.append(dict(release.values))
+    assert report["lost"] == 0
 
 
 def test_changed_plugins_take_effect_without_a_restart(store):
@@ -247,6 +303,7 @@ def test_two_lost_volumes_make_no_empty_cluster_and_the_survivor_recovers_the_da
         marker = store.files_of(f"data-{survivor}") / "data/member/forced"
         wait_until("the survivor has seen that the request is gone", lambda: not marker.exists(), seconds=60)
 
+    assert "no-rollback" in store.helm("rollback", NAME, "2", check=False)
     assert "before the loss" in store.moonctl_as("web", "get", "/app/a")
 
 

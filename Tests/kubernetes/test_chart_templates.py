@@ -1,18 +1,17 @@
 """What Helm renders from the chart. These tests need Helm, but no lab."""
 
 import json
-import os
 import re
+import shutil
 import subprocess
 import tomllib
 
 import pytest
 import yaml
 
-from lab import ROOT, WORK
+from lab import ROOT
 from release import CHART
 
-ENVIRONMENT = {**os.environ, "PATH": f"{WORK / 'tools/bin'}:{os.environ['PATH']}"}
 EVERYTHING = {
     "tls": {
         "peers": {"source": "cert-manager", "issuerRef": {"name": "members"}},
@@ -27,19 +26,21 @@ EVERYTHING = {
     "backup": {"enabled": True},
     "monitoring": {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}},
     "spread": {"nodes": "required", "zones": "required"},
+    "networkPolicy": {"enabled": True, "clients": [{"podSelector": {"matchLabels": {"app": "web"}}}]},
+    "serviceAccount": {"create": True},
     "nodeSelector": {"disk": "ssd"},
     "podLabels": {"team": "storage"},
 }
 
 
-def helm(*arguments, values):
-    return subprocess.run(["helm", *arguments, CHART, "--values=-"], input=json.dumps(values), env=ENVIRONMENT,
+def helm(*arguments, values, chart=CHART):
+    return subprocess.run(["helm", *arguments, chart, "--values=-"], input=json.dumps(values),
                           capture_output=True, text=True)
 
 
-def render(**values):
+def render(chart=CHART, **values):
     """The objects of a release, by kind and name."""
-    result = helm("template", "moonraft", "--namespace=store", values=values)
+    result = helm("template", "moonraft", "--namespace=store", values=values, chart=chart)
     assert result.returncode == 0, result.stderr
     return {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(result.stdout) if item}
 
@@ -68,7 +69,7 @@ def test_helm_lint_has_no_complaint(values):
     ({"tls": {"peers": {"source": "secret"}}}, "secretName"),
     ({"tls": {"peers": {"secretName": "mine"}}}, "source"),
     ({"tls": {"peers": {"source": "cert-manager"}}}, "issuerRef"),
-    ({"tls": {"clients": {"requireCertificates": True}}}, "requireCertificates"),
+    ({"tls": {"clients": {"source": "none", "requireCertificates": True}}}, "requireCertificates"),
     ({"auth": {"roles": {"app": [{"access": "read"}]}}}, "app"),
     ({"auth": {"enabled": True, "users": {"sso:alice": {}}}}, "sso:alice"),
     ({"plugins": {"bindings": [{"name": "quota", "mode": "on"}]}}, "mode"),
@@ -85,7 +86,7 @@ def test_a_wrong_value_is_rejected_by_name(values, named):
 @pytest.mark.parametrize("values", [
     {"size": 5},
     {"plugins": {"bindings": [{"name": "quota"}]}},
-    {"auth": {"enabled": True}},
+    {"auth": {"roles": {"app": []}, "users": {"batch": {"noPassword": True}}}},
     {"recovery": {"survivor": "moonraft-1"}},
 ], ids=lambda values: next(iter(values)))
 def test_a_change_that_needs_no_restart_leaves_the_pods_alone(values):
@@ -105,9 +106,67 @@ def test_settings_and_bindings_arrive_with_their_types():
     assert repr(file["plugin"][0]["config"]) == repr(config)
 
 
-def test_peers_need_certificates_by_default():
+def test_the_default_installation_has_tls_and_users():
     file = configuration()
+    assert file["clients"]["listen"] == ["https://0.0.0.0:2379"] and file["auth"]["users-file"]
     assert file["cluster"]["peer-pattern"].startswith("https://") and file["peer-tls"]["client-cert-auth"]
+
+
+@pytest.mark.parametrize("values", [{}, EVERYTHING, {"restore": {"claim": "backups", "file": "a.db"}}],
+                         ids=["defaults", "everything", "restore"])
+def test_each_rendering_is_the_same_and_has_no_secret(values):
+    objects = render(**values)
+    assert objects == render(**values) and "Secret" not in {kind for kind, _ in objects}
+
+
+def test_the_job_creates_the_secrets_that_the_pods_mount_and_may_read_no_others():
+    objects = render(auth={"users": {"web": {}, "shop": {"passwordSecret": "mine"}}})
+    volumes = objects["StatefulSet", "moonraft"]["spec"]["template"]["spec"]["volumes"]
+    sources = [source for volume in volumes for source in volume.get("projected", {}).get("sources", [volume])]
+    mounted = {source["secret"].get("secretName") or source["secret"]["name"] for source in sources if "secret" in source}
+    wanted = json.loads(objects["Job", "moonraft-secrets"]["spec"]["template"]["spec"]["containers"][0]["args"][0])
+    created = {*wanted["passwords"], *(each["secret"] for authority in wanted["authorities"] for each in authority["certificates"])}
+    assert mounted == created | {"mine"}
+    assert set(objects["Role", "moonraft-secrets"]["rules"][1]["resourceNames"]) - created == {
+        "moonraft-client-ca", "moonraft-peer-ca", "moonraft-trust"}
+
+
+@pytest.fixture
+def parent(tmp_path):
+    """A chart that has ours twice."""
+    shutil.copytree(CHART, tmp_path / "charts/moonraft")
+    stores = [{"name": "moonraft", "version": ">=0.0.0", "alias": alias} for alias in ["one", "otherStore"]]
+    (tmp_path / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": stores}))
+    return tmp_path
+
+
+def test_two_stores_in_one_chart_share_no_object_and_no_pod(parent):
+    objects = render(parent, one=EVERYTHING, otherStore=EVERYTHING)
+    assert len(objects) == 2 * len(render(**EVERYTHING))
+    for name in ["moonraft-one", "moonraft-otherstore"]:
+        selectors = [objects["Service", name]["spec"]["selector"], objects["Service", name + "-peers"]["spec"]["selector"],
+                     objects["PodDisruptionBudget", name]["spec"]["selector"]["matchLabels"],
+                     objects["NetworkPolicy", name]["spec"]["podSelector"]["matchLabels"]]
+        for (kind, owner), item in objects.items():
+            if kind in ["StatefulSet", "Job"]:
+                labels = item["spec"]["template"]["metadata"]["labels"].items()
+                assert [selector.items() <= labels for selector in selectors] == [owner == name] * 4
+
+
+def test_global_values_reach_every_pod_and_claim(parent):
+    shared = {"imageRegistry": "mirror.example.com:5000", "imagePullSecrets": ["a", {"name": "b"}], "storageClass": "fast"}
+    digest = "sha256:" + "0" * 64
+    objects = render(parent, one={"image": {"repository": "registry.example.com/team/moonraft", "digest": digest}}, **{"global": shared})
+    for key in [("StatefulSet", "moonraft-one"), ("Job", "moonraft-one-secrets")]:
+        pod = objects[key]["spec"]["template"]["spec"]
+        assert pod["containers"][0]["image"] == "mirror.example.com:5000/team/moonraft@" + digest
+        assert pod["imagePullSecrets"] == [{"name": "a"}, {"name": "b"}]
+    assert objects["StatefulSet", "moonraft-one"]["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] == "fast"
+
+
+def test_an_affinity_is_added_to_the_spread_and_an_account_is_used():
+    pod = pod_template(affinity={"nodeAffinity": {"some": "rule"}}, serviceAccount={"create": True})["spec"]
+    assert set(pod["affinity"]) == {"nodeAffinity", "podAntiAffinity"} and pod["serviceAccountName"] == "moonraft"
 
 
 def test_cert_manager_fills_the_secret_that_the_pods_mount():
@@ -125,13 +184,13 @@ def test_the_prometheus_rule_has_all_rules():
 
 
 def test_the_chart_has_the_version_of_the_program():
-    output = subprocess.check_output([ROOT / ".build-image/bin/moonraft", "version"], text=True)
+    output = subprocess.check_output([ROOT / "bin/moonraft", "version"], text=True)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == re.match(r"moonraft ([^,]+),", output)[1]
 
 
 def test_the_generated_files_are_current(tmp_path):
-    subprocess.run([ROOT / "scripts/render-manifests.sh", tmp_path], env=ENVIRONMENT, check=True)
+    subprocess.run([ROOT / "scripts/render-manifests.sh", tmp_path], check=True)
     for file in filter(lambda path: path.is_file(), tmp_path.rglob("*")):
         committed = ROOT / "deploy" / file.relative_to(tmp_path)
         assert committed.read_text() == file.read_text(), "run scripts/render-manifests.sh"

@@ -6,14 +6,14 @@ metadata:
   name: moonraft
   namespace: moonraft
   labels:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/version: "0.5.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app.kubernetes.io/name: moonraft
+      app.kubernetes.io/name: "moonraft"
       app.kubernetes.io/instance: "moonraft"
       app.kubernetes.io/component: member
 ---
@@ -23,19 +23,24 @@ metadata:
   name: moonraft
   namespace: moonraft
   labels:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/version: "0.5.0"
 data:
   moonraft.toml: |
+    [auth]
+    users-file = "/etc/moonraft-users/users.toml"
+    [client-tls]
+    cert-file = "/etc/moonraft-tls/clients/tls.crt"
+    key-file = "/etc/moonraft-tls/clients/tls.key"
     [clients]
     admin-socket = "/run/moonraft/admin.sock"
-    advertise = ["http://{name}.moonraft-peers.moonraft.svc:2379"]
-    listen = ["http://0.0.0.0:2379"]
+    advertise = ["https://{name}.moonraft-peers.moonraft.svc:2379"]
+    listen = ["https://0.0.0.0:2379"]
     [cluster]
     peer-pattern = "https://{name}.moonraft-peers.moonraft.svc:2380"
     size = 3
-    stop-wait = "150s"
+    stop-wait = "120s"
     [member]
     data-dir = "/var/lib/moonraft/data"
     [metrics]
@@ -51,6 +56,24 @@ data:
     [plugins]
     folder = "/usr/share/moonraft/plugins"
 ---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: moonraft-users
+  namespace: moonraft
+  labels:
+    app.kubernetes.io/name: "moonraft"
+    app.kubernetes.io/instance: "moonraft"
+    app.kubernetes.io/version: "0.5.0"
+data:
+  users.toml: |
+    enabled = true
+    prune = false
+    [[user]]
+    name = "root"
+    roles = ["root"]
+    password-file = "passwords/root"
+---
 # Gives each member a host name. Members must find each other before they are ready.
 apiVersion: v1
 kind: Service
@@ -58,7 +81,7 @@ metadata:
   name: moonraft-peers
   namespace: moonraft
   labels:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/component: peers
@@ -66,7 +89,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/component: member
   ports:
@@ -81,13 +104,13 @@ metadata:
   name: moonraft
   namespace: moonraft
   labels:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/version: "0.5.0"
 spec:
   type: ClusterIP
   selector:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/component: member
   ports:
@@ -99,11 +122,9 @@ metadata:
   name: moonraft
   namespace: moonraft
   labels:
-    app.kubernetes.io/name: moonraft
+    app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
     app.kubernetes.io/version: "0.5.0"
-  annotations:
-    checksum/pod: "951dddc3d22e917d244586603f77a91e2cbc6dbbb9ddd067514ede4f49f04d88"
 spec:
   # Must equal cluster.size in the ConfigMap.
   replicas: 3
@@ -114,19 +135,18 @@ spec:
   minReadySeconds: 5
   selector:
     matchLabels:
-      app.kubernetes.io/name: moonraft
+      app.kubernetes.io/name: "moonraft"
       app.kubernetes.io/instance: "moonraft"
       app.kubernetes.io/component: member
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: moonraft
+        app.kubernetes.io/name: "moonraft"
         app.kubernetes.io/instance: "moonraft"
         app.kubernetes.io/component: member
       annotations:
-        checksum/settings: "1b220355b9eb2a80d49dc7be52c121be3a4d789e8ec300e098b24a37888ff226"
+        checksum/settings: "22c490e6cf9d3f5fa88922165fb36db88798228de2b169e10089a91c8d7e8e66"
     spec:
-      automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
         fsGroup: 10001
@@ -136,26 +156,27 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      automountServiceAccountToken: false
       # Must exceed cluster.stop-wait in the ConfigMap.
-      terminationGracePeriodSeconds: 180
+      terminationGracePeriodSeconds: 150
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/name: moonraft
-                    app.kubernetes.io/instance: "moonraft"
-                    app.kubernetes.io/component: member
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: member
+                  app.kubernetes.io/instance: moonraft
+                  app.kubernetes.io/name: moonraft
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: moonraft
+              app.kubernetes.io/name: "moonraft"
               app.kubernetes.io/instance: "moonraft"
               app.kubernetes.io/component: member
       containers:
@@ -200,14 +221,26 @@ spec:
             - {name: data, mountPath: /var/lib/moonraft}
             - {name: config, mountPath: /etc/moonraft, readOnly: true}
             - {name: run, mountPath: /run/moonraft}
+            - {name: users, mountPath: /etc/moonraft-users, readOnly: true}
             - {name: peer-tls, mountPath: /etc/moonraft-tls/peers, readOnly: true}
+            - {name: client-tls, mountPath: /etc/moonraft-tls/clients, readOnly: true}
       volumes:
         - name: config
           configMap: {name: moonraft}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        - name: users
+          projected:
+            defaultMode: 288    # 0440
+            sources:
+              - configMap: {name: moonraft-users}
+              - secret:
+                  name: "moonraft-user-root"
+                  items: [{key: password, path: "passwords/root"}]
         - name: peer-tls
           secret: {secretName: moonraft-peer-tls, defaultMode: 288}    # 0440
+        - name: client-tls
+          secret: {secretName: moonraft-server-tls, defaultMode: 288}    # 0440
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -218,3 +251,162 @@ spec:
         resources:
           requests:
             storage: 8Gi
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: moonraft-secrets
+  namespace: moonraft
+  labels:
+    app.kubernetes.io/name: "moonraft"
+    app.kubernetes.io/instance: "moonraft"
+    app.kubernetes.io/version: "0.5.0"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-weight: "-20"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: moonraft-secrets
+  namespace: moonraft
+  labels:
+    app.kubernetes.io/name: "moonraft"
+    app.kubernetes.io/instance: "moonraft"
+    app.kubernetes.io/version: "0.5.0"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-weight: "-20"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+rules:
+  # Kubernetes cannot limit `create` to names.
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  - {apiGroups: [""], resources: [secrets], verbs: [get, patch], resourceNames: ["moonraft-client-ca","moonraft-trust","moonraft-server-tls","moonraft-peer-ca","moonraft-peer-tls","moonraft-user-root"]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: moonraft-secrets
+  namespace: moonraft
+  labels:
+    app.kubernetes.io/name: "moonraft"
+    app.kubernetes.io/instance: "moonraft"
+    app.kubernetes.io/version: "0.5.0"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-weight: "-15"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: moonraft-secrets}
+subjects:
+  - {kind: ServiceAccount, name: moonraft-secrets, namespace: moonraft}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: moonraft-secrets
+  namespace: moonraft
+  labels:
+    app.kubernetes.io/name: "moonraft"
+    app.kubernetes.io/instance: "moonraft"
+    app.kubernetes.io/version: "0.5.0"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-weight: "-10"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 4
+  # Without Helm, nothing else removes it, and a Job cannot be changed.
+  ttlSecondsAfterFinished: 600
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: "moonraft"
+        app.kubernetes.io/instance: "moonraft"
+        app.kubernetes.io/component: secrets
+    spec:
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: moonraft-secrets
+      restartPolicy: Never
+      containers:
+        - name: create
+          image: "moonraft:0.5.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests:
+              cpu: 100m
+              memory: 128Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          command: [moonctl, create-secrets]
+          args:
+            - |
+              {
+                "authorities": [
+                  {
+                    "certificates": [
+                      {
+                        "commonName": "moonraft-server",
+                        "names": [
+                          "moonraft",
+                          "moonraft.moonraft",
+                          "moonraft.moonraft.svc",
+                          "moonraft.moonraft.svc.cluster.local",
+                          "*.moonraft-peers.moonraft.svc",
+                          "*.moonraft-peers.moonraft.svc.cluster.local",
+                          "localhost",
+                          "127.0.0.1"
+                        ],
+                        "secret": "moonraft-server-tls",
+                        "usages": [
+                          "serverAuth"
+                        ]
+                      }
+                    ],
+                    "secret": "moonraft-client-ca",
+                    "trust": "moonraft-trust"
+                  },
+                  {
+                    "certificates": [
+                      {
+                        "commonName": "moonraft-peer",
+                        "names": [
+                          "*.moonraft-peers.moonraft.svc"
+                        ],
+                        "secret": "moonraft-peer-tls",
+                        "usages": [
+                          "serverAuth",
+                          "clientAuth"
+                        ]
+                      }
+                    ],
+                    "secret": "moonraft-peer-ca"
+                  }
+                ],
+                "metadata": {
+                  "annotations": {
+                    "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+                    "argocd.argoproj.io/sync-options": "Prune=false,Delete=false"
+                  },
+                  "labels": {
+                    "app.kubernetes.io/instance": "moonraft",
+                    "app.kubernetes.io/name": "moonraft"
+                  },
+                  "namespace": "moonraft"
+                },
+                "passwords": [
+                  "moonraft-user-root"
+                ]
+              }

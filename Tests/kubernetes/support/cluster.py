@@ -1,11 +1,14 @@
 """A Kubernetes cluster that kubeadm makes from the lab's machines."""
 
 import json
+import os
 import secrets
+import sys
 
 import yaml
 
 from images import KUBERNETES_VERSIONS, REGISTRY
+from lab import SUPPORT
 from waiting import wait_until
 
 KUBEADM_API = "kubeadm.k8s.io/v1beta4"
@@ -53,6 +56,10 @@ class Cluster:
         self.write_kubeadm_file(store)
         self.node.run("kubeadm", "init", "--upload-certs", "--config=/etc/kubeadm.yaml")
         self.kubectl("wait", "--for=condition=Ready", f"node/{self.node.name}", "--timeout=120s")
+        # There is no kube-proxy, but pods expect the API server at its Service's address.
+        address = self.get("service", "kubernetes")["spec"]["clusterIP"]
+        self.node.run("ip", "address", "add", f"{address}/32", "dev", "lo")
+        self.node.start_daemon("api-service", sys.executable, SUPPORT / "forwarder.py", address, "443", self.node.address, "6443")
         wait_until("the controller manager works", lambda: self.get("serviceaccount", "default"))
 
     def write_kubeadm_file(self, store, extra_arguments=None):
@@ -116,8 +123,8 @@ class Cluster:
     def kubectl(self, *arguments, **options):
         return self.node.run("kubectl", *arguments, **options)
 
-    def helm(self, *arguments, **options):
-        return self.node.run("helm", *arguments, **options)
+    def helm(self, *arguments, major=4, **options):
+        return self.node.run(os.environ[f"HELM_{major}"], *arguments, **options)
 
     def get(self, *arguments):
         return json.loads(self.kubectl("get", *arguments, "--output=json"))

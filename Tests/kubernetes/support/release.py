@@ -21,18 +21,19 @@ class Release:
         self.namespace = namespace or f"store-{secrets.token_hex(3)}"
         self.service = f"{NAME}.{self.namespace}.svc"
         self.values = {}
+        self.helm_major = 4
         cluster.kubectl("create", "namespace", self.namespace)
         cluster.kubectl("label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
 
     # ---- Helm and kubectl ----
 
-    def deploy(self, **values):
+    def deploy(self, *flags, **values):
         """Installs or upgrades. Values that are not given stay as they were."""
         self.values.update(values)
-        return self.helm("upgrade", "--install", NAME, CHART, "--values=-", input=json.dumps(self.values))
+        return self.helm("upgrade", "--install", NAME, CHART, "--values=-", *flags, input=json.dumps(self.values))
 
     def helm(self, *arguments, **options):
-        return self.cluster.helm(f"--namespace={self.namespace}", *arguments, **options)
+        return self.cluster.helm(f"--namespace={self.namespace}", *arguments, major=self.helm_major, **options)
 
     def kubectl(self, *arguments, **options):
         return self.cluster.kubectl(f"--namespace={self.namespace}", *arguments, **options)
@@ -75,7 +76,7 @@ class Release:
         """Runs moonctl outside of the pods, with the generated CA and password, against the Service or one pod."""
         host = f"{pod}.{NAME}-peers.{self.namespace}.svc" if pod else self.service
         authority = f"/var/{self.namespace}-ca.crt"
-        self.cluster.node.path(authority).write_text(self.secret("server-tls", "ca.crt"))
+        self.cluster.node.path(authority).write_text(self.secret("trust", "ca.crt"))
         login = [f"--user={user}:{self.secret(f'user-{user}', 'password')}"] if user else []
         return self.cluster.node.run("moonctl", f"--endpoints=https://{host}:2379", f"--cacert={authority}",
                                      *login, *arguments, **options)
@@ -115,7 +116,7 @@ class Release:
     def writing(self, user, prefix):
         """Runs a client that writes all the time. Yields a dictionary that has the client's report at the end."""
         command = [sys.executable, SUPPORT / "chart_writer.py", self.service, f"{prefix}{secrets.token_hex(3)}/", user]
-        login = {"password": self.secret(f"user-{user}", "password"), "authority": self.secret("server-tls", "ca.crt")}
+        login = {"password": self.secret(f"user-{user}", "password"), "authority": self.secret("trust", "ca.crt")}
         report = {}
         with self.cluster.node.start(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
             try:

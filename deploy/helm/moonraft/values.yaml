@@ -3,23 +3,27 @@ size: 3
 
 image:
   # `make image` builds the image. Push it to your registry, and name it here.
+  # `global.imageRegistry` replaces the registry in it.
   repository: moonraft
   # Empty means the chart's appVersion.
   tag: ""
+  # Such as "sha256:…". It takes the place of the tag.
+  digest: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # Names of Secrets, in addition to `global.imagePullSecrets`.
   pullSecrets: []
 
-# The name of the StatefulSet, and the prefix of all other names. Empty means RELEASE-moonraft, or RELEASE if that
-# contains "moonraft".
+# The label app.kubernetes.io/name. Empty means the chart's name, or its alias in a parent chart.
+nameOverride: ""
+# The name of the StatefulSet, and the prefix of all other names. Empty means RELEASE-NAME, or RELEASE if that contains NAME.
 fullnameOverride: ""
-# The DNS domain of the Kubernetes cluster. Only certificates use it.
-clusterDomain: cluster.local
+# The DNS domain of the Kubernetes cluster. Only certificates use it. Empty means `global.clusterDomain`, or cluster.local.
+clusterDomain: ""
 
 # The volume of each member. Kubernetes rejects a change after the installation.
 storage:
   size: 8Gi
-  # Empty means the default class.
+  # Empty means `global.storageClass` or `global.defaultStorageClass`, or else the default class.
   className: ""
 
 # The Service for clients.
@@ -28,7 +32,7 @@ service:
   annotations: {}
 
 # Each `source` is one of:
-#   helm          Helm generates a CA and certificates once, and keeps them in Secrets.
+#   helm          A Job of the chart generates a CA and certificates once, and keeps them in Secrets.
 #   secret        `secretName` names your Secret with tls.crt, tls.key and ca.crt.
 #   cert-manager  `issuerRef` names your issuer. It must fill in ca.crt.
 #   none          No TLS.
@@ -40,20 +44,18 @@ tls:
     secretName: ""
     issuerRef: {}
   clients:
-    source: none
+    source: helm
     secretName: ""
     issuerRef: {}
-    # More names for the certificate, such as that of a load balancer.
+    # More names or addresses for the certificate, such as that of a load balancer.
     extraNames: []
     # Accepts only clients with a certificate of the same CA.
     requireCertificates: false
-    # With `source: secret` and `requireCertificates`: your Secret with the client certificate that applies `auth`.
-    rootSecretName: ""
 
-# Users and roles. A Job applies them after each installation and upgrade.
+# Users and roles. The members apply them before they serve a client, and whenever they or a password change.
 auth:
-  # Enables authentication. Setting this back to false only removes the Job.
-  enabled: false
+  # Enables authentication. With false, the members leave users, roles and authentication as they are.
+  enabled: true
   # Deletes users and roles that are not listed here.
   prune: false
   # For example:
@@ -61,7 +63,8 @@ auth:
   #     - {access: readwrite, prefix: /app/}
   #     - {access: read, key: /motd}
   roles: {}
-  # Helm generates each password once, and keeps it in the Secret FULLNAME-user-NAME. For example:
+  # A Job generates each password once, and keeps it in the Secret FULLNAME-user-NAME. Adding or removing a user with a
+  # password restarts the pods, one at a time. For example:
   #   web: {roles: [app]}
   #   shop: {roles: [app], passwordSecret: shop-login}    # your Secret, with the key "password"
   #   batch: {roles: [app], noPassword: true}             # logs in with a certificate
@@ -105,7 +108,7 @@ settings: {}
 
 # How long a terminating member keeps voting while the quorum needs it. A smaller `size` reaches running pods only at
 # the kubelet's next sync, so this must exceed that delay, which is up to 90 seconds by default.
-stopWaitSeconds: 150
+stopWaitSeconds: 120
 
 # Both objects need the Prometheus Operator.
 monitoring:
@@ -124,6 +127,23 @@ monitoring:
 spread:
   nodes: preferred
   zones: preferred
+
+# The affinity of the members. A `podAntiAffinity` in it replaces `spread.nodes`.
+affinity: {}
+
+# The account of the members. They never call Kubernetes, so it only serves a service mesh or a cloud's workload identity.
+serviceAccount:
+  create: false
+  # Empty means FULLNAME with `create`, otherwise the namespace's default.
+  name: ""
+  annotations: {}
+
+# Only members may reach the peer port. The lists have peers of a NetworkPolicy, such as {podSelector: {matchLabels: …}}.
+# An empty list admits everybody.
+networkPolicy:
+  enabled: false
+  clients: []
+  metrics: []
 
 # Lets a drain evict one member at a time.
 disruptionBudget:

@@ -3,48 +3,33 @@
 {{- $name := include "moonraft.fullname" . -}}
 {{- $members := print "*." (include "moonraft.peerDomain" .) -}}
 {{- $service := print $name "." .Release.Namespace -}}
+{{- $domain := coalesce .Values.clusterDomain (.Values.global | default dict).clusterDomain "cluster.local" -}}
 peers:
   - secret: {{ $name }}-peer-tls
     commonName: {{ $name }}-peer
-    usages: [server auth, client auth]
+    usages: [serverAuth, clientAuth]
     names: ["{{ $members }}"]
 clients:
   - secret: {{ $name }}-server-tls
     commonName: {{ $name }}-server
-    usages: [server auth]
+    usages: [serverAuth]
     names:
       - {{ $name }}
       - {{ $service }}
       - {{ $service }}.svc
-      - {{ $service }}.svc.{{ .Values.clusterDomain }}
+      - {{ $service }}.svc.{{ $domain }}
       - "{{ $members }}"
-      - "{{ $members }}.{{ .Values.clusterDomain }}"
+      - "{{ $members }}.{{ $domain }}"
       # For `kubectl port-forward`.
       - localhost
+      - 127.0.0.1
       {{- range .Values.tls.clients.extraNames }}
       - {{ quote . }}
       {{- end }}
   {{- if .Values.tls.clients.requireCertificates }}
   - secret: {{ $name }}-root-tls
     commonName: root
-    usages: [client auth]
+    usages: [clientAuth]
     names: []
   {{- end }}
-{{- end -}}
-
-{{/*
-A Secret with generated content. Takes the root context, the name, the type and the data. It survives `helm uninstall`
-as the volumes do, because their data needs the same passwords, and clients trust the same CA.
-*/}}
-{{- define "moonraft.keptSecret" -}}
-apiVersion: v1
-kind: Secret
-metadata:
-  name: {{ .name }}
-  namespace: {{ .root.Release.Namespace }}
-  labels: {{- include "moonraft.labels" .root | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-type: {{ .type }}
-data: {{- toYaml .data | nindent 2 }}
 {{- end -}}

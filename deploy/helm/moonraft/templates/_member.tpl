@@ -17,24 +17,18 @@ metadata:
     {{- end }}
 spec:
   {{- include "moonraft.pod" . | nindent 2 }}
+  automountServiceAccountToken: false
+  {{- with include "moonraft.serviceAccount" . }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   # Must exceed cluster.stop-wait in the ConfigMap.
   terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 30 }}
-  {{- if eq .Values.spread.nodes "required" }}
-  affinity:
-    podAntiAffinity:
-      requiredDuringSchedulingIgnoredDuringExecution:
-        - topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels: {{- include "moonraft.memberLabels" . | nindent 14 }}
-  {{- else if eq .Values.spread.nodes "preferred" }}
-  affinity:
-    podAntiAffinity:
-      preferredDuringSchedulingIgnoredDuringExecution:
-        - weight: 100
-          podAffinityTerm:
-            topologyKey: kubernetes.io/hostname
-            labelSelector:
-              matchLabels: {{- include "moonraft.memberLabels" . | nindent 16 }}
+  {{- $affinity := deepCopy .Values.affinity }}
+  {{- if not (or $affinity.podAntiAffinity (eq .Values.spread.nodes "none")) }}
+  {{- $_ := set $affinity "podAntiAffinity" (include "moonraft.antiAffinity" . | fromYaml) }}
+  {{- end }}
+  {{- with $affinity }}
+  affinity: {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- if ne .Values.spread.zones "none" }}
   topologySpreadConstraints:
@@ -78,6 +72,9 @@ spec:
         - {name: data, mountPath: /var/lib/moonraft}
         - {name: config, mountPath: /etc/moonraft, readOnly: true}
         - {name: run, mountPath: /run/moonraft}
+        {{- if .Values.auth.enabled }}
+        - {name: users, mountPath: /etc/moonraft-users, readOnly: true}
+        {{- end }}
         {{- if $peerTLS }}
         - {name: peer-tls, mountPath: /etc/moonraft-tls/peers, readOnly: true}
         {{- end }}
@@ -98,6 +95,18 @@ spec:
       configMap: {name: {{ $name }}}
     - name: run
       emptyDir: {medium: Memory, sizeLimit: 1Mi}
+    {{- if .Values.auth.enabled }}
+    - name: users
+      projected:
+        defaultMode: 288    # 0440
+        sources:
+          - configMap: {name: {{ $name }}-users}
+          {{- range $user, $secret := include "moonraft.passwordSecrets" . | fromYaml }}
+          - secret:
+              name: {{ quote $secret }}
+              items: [{key: password, path: "passwords/{{ $user }}"}]
+          {{- end }}
+    {{- end }}
     {{- if $peerTLS }}
     - name: peer-tls
       secret: {secretName: {{ include "moonraft.peerSecret" . }}, defaultMode: 288}    # 0440
@@ -122,4 +131,14 @@ spec:
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+{{- end -}}
+
+{{- define "moonraft.antiAffinity" -}}
+{{- $selector := dict "matchLabels" (include "moonraft.memberLabels" . | fromYaml) -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector | toJson -}}
+{{- if eq .Values.spread.nodes "required" -}}
+requiredDuringSchedulingIgnoredDuringExecution: [{{ $term }}]
+{{- else -}}
+preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ $term }}}]
+{{- end -}}
 {{- end -}}

@@ -1,6 +1,12 @@
+{{/* In a parent chart, .Chart.Name is the alias. So two stores of one release have different labels and names. */}}
+{{- define "moonraft.name" -}}
+{{- .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" -}}
+{{- end -}}
+
 {{/* 48 characters leave room for the longest suffix, and for the revision hash in a pod's label. */}}
 {{- define "moonraft.fullname" -}}
-{{- $default := contains "moonraft" .Release.Name | ternary .Release.Name (print .Release.Name "-moonraft") -}}
+{{- $name := include "moonraft.name" . -}}
+{{- $default := contains $name .Release.Name | ternary .Release.Name (print .Release.Name "-" $name) -}}
 {{- .Values.fullnameOverride | default $default | trunc 48 | trimSuffix "-" -}}
 {{- end -}}
 
@@ -22,16 +28,42 @@
 {{ .Values.tls.clients.secretName | default (print (include "moonraft.fullname" .) "-server-tls") }}
 {{- end -}}
 
-{{- define "moonraft.rootSecret" -}}
-{{- if eq .Values.tls.clients.source "secret" -}}
-{{ required "auth needs tls.clients.rootSecretName if clients need certificates" .Values.tls.clients.rootSecretName }}
+{{/* As YAML: for each user with a password, the name of its Secret. */}}
+{{- define "moonraft.passwordSecrets" -}}
+{{- $secrets := dict -}}
+{{- range $user, $fields := .Values.auth.enabled | ternary .Values.auth.users dict -}}
+  {{- if $fields.passwordSecret -}}
+    {{- $_ := set $secrets $user $fields.passwordSecret -}}
+  {{- else if not $fields.noPassword -}}
+    {{- if not (regexMatch "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$" $user) -}}
+      {{- fail (printf "the user %s needs passwordSecret or noPassword, because a Secret cannot have its name" $user) -}}
+    {{- end -}}
+    {{- $_ := set $secrets $user (print (include "moonraft.fullname" $) "-user-" $user) -}}
+  {{- end -}}
+{{- end -}}
+{{ toYaml $secrets }}
+{{- end -}}
+
+{{/* Empty for the namespace's default. */}}
+{{- define "moonraft.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "moonraft.fullname" .) "") }}
+{{- end -}}
+
+{{- define "moonraft.image" -}}
+{{- $repository := .Values.image.repository -}}
+{{- with (.Values.global | default dict).imageRegistry -}}
+  {{- /* As for Docker, the first part names a registry if it has a dot or a port, or is localhost. */ -}}
+  {{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $repository "") -}}
+{{- end -}}
+{{- if .Values.image.digest -}}
+{{ $repository }}@{{ .Values.image.digest }}
 {{- else -}}
-{{ include "moonraft.fullname" . }}-root-tls
+{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 {{- end -}}
 
 {{- define "moonraft.releaseLabels" -}}
-app.kubernetes.io/name: moonraft
+app.kubernetes.io/name: {{ include "moonraft.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 

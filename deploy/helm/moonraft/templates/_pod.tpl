@@ -1,13 +1,12 @@
 {{/* The fields that the pods of members and of Jobs share. */}}
 {{- define "moonraft.pod" -}}
-automountServiceAccountToken: false
-{{- /* Kubernetes would add variables such as MOONRAFT_PORT, and the server warns about unknown ones. */}}
+{{- /* Kubernetes would add variables such as MOONRAFT_PORT, and the server warns about unknown ones. */ -}}
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- with .Values.image.pullSecrets }}
+{{- with concat ((.Values.global | default dict).imagePullSecrets | default list) .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ quote . }}
+  - {{ kindIs "map" . | ternary . (dict "name" .) | toYaml }}
   {{- end }}
 {{- end }}
 {{- range $field, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
@@ -19,7 +18,7 @@ imagePullSecrets:
 
 {{/* The fields that all containers share. */}}
 {{- define "moonraft.container" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: {{ include "moonraft.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 resources: {{- toYaml .Values.resources | nindent 2 }}
@@ -44,13 +43,14 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
-{{/* The specification of a claim. Takes the values `storage` or `backup`. */}}
+{{/* The specification of a claim. Takes the root context, and the values `storage` or `backup`. */}}
 {{- define "moonraft.claim" -}}
+{{- $global := (first .).Values.global | default dict -}}
 accessModes: [ReadWriteOnce]
-{{- with .className }}
+{{- with coalesce (last .).className $global.storageClass $global.defaultStorageClass }}
 storageClassName: {{ quote . }}
 {{- end }}
 resources:
   requests:
-    storage: {{ .size }}
+    storage: {{ (last .).size }}
 {{- end -}}

@@ -34,6 +34,10 @@ metrics:
   listen: ["http://0.0.0.0:2381"]
 plugins:
   folder: /usr/share/moonraft/plugins
+{{- if .Values.auth.enabled }}
+auth:
+  users-file: /etc/moonraft-users/users.toml
+{{- end }}
 {{- if eq $peers "https" }}
 peer-tls:
   cert-file: /etc/moonraft-tls/peers/tls.crt

@@ -13,10 +13,15 @@ spec:
   secretName: {{ .secret }}
   issuerRef: {{- toYaml $tls.issuerRef | nindent 4 }}
   commonName: {{ .commonName }}
-  {{- with .names }}
-  dnsNames: {{- toYaml . | nindent 4 }}
+  {{- $names := dict }}
+  {{- range .names }}
+  {{- $field := regexMatch "^[0-9.]+$|:" . | ternary "ipAddresses" "dnsNames" }}
+  {{- $_ := set $names $field (append (get $names $field | default list) .) }}
   {{- end }}
-  usages: {{- prepend .usages "digital signature" | toYaml | nindent 4 }}
+  {{- with $names }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+  usages: {{- prepend .usages "digital signature" | toYaml | replace "Auth" " auth" | nindent 4 }}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
 {{- end }}
 {{- end }}

@@ -19,7 +19,7 @@ metadata:
   labels: {{- include "moonraft.memberLabels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
-spec: {{- include "moonraft.claim" .Values.storage | nindent 2 }}
+spec: {{- include "moonraft.claim" (list . .Values.storage) | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -33,10 +33,13 @@ spec:
     metadata: {{- include "moonraft.jobMetadata" (list . "restore") | nindent 6 }}
     spec:
       {{- include "moonraft.pod" . | nindent 6 }}
+      automountServiceAccountToken: false
       restartPolicy: Never
       containers:
         - name: restore
           {{- include "moonraft.container" . | nindent 10 }}
+          env:
+            - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
           args:
             - snapshot
             - restore
@@ -45,7 +48,7 @@ spec:
             - --name={{ $name }}-0
             - --initial-cluster={{ $name }}-0={{ $url }}
             - --initial-advertise-peer-urls={{ $url }}
-            - --initial-cluster-token=restored-{{ randAlphaNum 16 }}
+            - --initial-cluster-token=restored-$(POD_UID)
           volumeMounts:
             - {name: data, mountPath: /var/lib/moonraft}
             - {name: backups, mountPath: /var/backups/moonraft, readOnly: true}

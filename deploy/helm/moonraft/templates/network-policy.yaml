@@ -1,0 +1,25 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "moonraft.fullname" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "moonraft.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "moonraft.memberLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 2379}, {port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "moonraft.memberLabels" . | nindent 14 }}
+    - ports: [{port: 2379}]
+      {{- with .Values.networkPolicy.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    - ports: [{port: 2381}]
+      {{- with .Values.networkPolicy.metrics }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}
