@@ -110,6 +110,27 @@ import Testing
         }
     }
 
+    @Test func aTimeoutDoesNotCostAGoodToken() async throws {
+        try await withCluster(.moonraft(), credentials: .root) { cluster, root in
+            try await root.enableUsers()
+            let asked = Log<Void>()
+            let client = try makeClient(cluster.endpoints) {
+                $0.requestTimeout = .seconds(1)
+                $0.credentials = .passwordProvider(user: "app") {
+                    asked.add(())
+                    guard asked.entries.count == 1 else { throw Unreadable() }
+                    return "app"
+                }
+            }
+            try await eventually { (try? await client.put("app/k", "1")) != nil }
+            await cluster.members[0].freeze()
+            await #expect(throws: MoonraftError.self) { try await client.get("app/k") }
+            await cluster.members[0].thaw()
+            try await eventually { asked.entries.count > 1 }
+            try await eventually { (try? await client.get("app/k"))?.value == "1" }
+        }
+    }
+
     @Test(arguments: servers) func aTokenFromBeforeARestoreIsReplaced(server: Server) async throws {
         try await withCluster(server, credentials: .root) { cluster, root in
             try await root.enableUsers()

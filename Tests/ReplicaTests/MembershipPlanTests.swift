@@ -85,6 +85,13 @@ func wantedMembers(_ size: Int) -> WantedMembers {
         #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
     }
 
+    @Test func aStoppingMemberWithTheNewSizeOutvotesOneThatHasCrashed() {
+        var plan = plan(sizes: [1, 1, 3])
+        plan.members[1].isStopping = true
+        plan.members[2].isReachable = false
+        #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
+    }
+
     @Test func aVoterThatIsDownCountsAgainstAShrink() {
         var one = plan(sizes: [1, 3, 3])
         one.members[1].isStopping = true

@@ -72,6 +72,7 @@ def test_helm_lint_has_no_complaint(values):
     ({"tls": {"clients": {"source": "none", "requireCertificates": True}}}, "requireCertificates"),
     ({"auth": {"roles": {"app": [{"access": "read"}]}}}, "app"),
     ({"auth": {"enabled": True, "users": {"sso:alice": {}}}}, "sso:alice"),
+    ({"auth": {"users": {"web": {"roles": ["undeclared"]}}}}, "undeclared"),
     ({"plugins": {"bindings": [{"name": "quota", "mode": "on"}]}}, "mode"),
     ({"settings": {"cluster": {"size": 5}}}, "size"),
     ({"settings": {"cluster": {"force-new-cluster": True}}}, "force-new-cluster"),
@@ -151,6 +152,15 @@ def test_two_stores_in_one_chart_share_no_object_and_no_pod(parent):
             if kind in ["StatefulSet", "Job"]:
                 labels = item["spec"]["template"]["metadata"]["labels"].items()
                 assert [selector.items() <= labels for selector in selectors] == [owner == name] * 4
+
+
+def test_two_aliases_never_get_the_same_name(parent):
+    def template(release):
+        return subprocess.run(["helm", "template", release, parent], capture_output=True, text=True)
+
+    objects = yaml.safe_load_all(template("one-and-otherstore").stdout)
+    assert len({item["metadata"]["name"] for item in objects if item["kind"] == "StatefulSet"}) == 2
+    assert "set fullnameOverride" in template("long" * 12).stderr
 
 
 def test_global_values_reach_every_pod_and_claim(parent):

@@ -15,6 +15,8 @@ root root company; root namesake company; root stranger stranger
 issue issuing issuing root basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
 issue sibling sibling root basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
 for name in server other; do issue $name issuing issuing basicConstraints=CA:FALSE subjectAltName=IP:127.0.0.1,DNS:*.service; done
+again() { openssl req -x509 -days 2 -subj /CN=issuing -key issuing.key -out $1.crt -CA root.crt -CAkey root.key -addext "$2"; }
+again no-authority basicConstraints=CA:FALSE; again for-clients extendedKeyUsage=clientAuth; again for-servers extendedKeyUsage=serverAuth
 openssl x509 -in root.crt -key root.key -days -1 -out expired.crt
 cat server.crt issuing.crt >chain.crt
 """ % {"key": NEW_KEY}
@@ -33,7 +35,8 @@ def server(tmp_path_factory, binary):
 
 @pytest.mark.parametrize("trusted, is_valid", [
     ("root", True), ("issuing", True), ("server", True), ("namesake root", True), ("expired root", True), ("other root", True),
-    ("stranger", False), ("namesake", False), ("sibling", False), ("other", False), ("expired", False)])
+    ("stranger", False), ("namesake", False), ("sibling", False), ("other", False), ("expired", False),
+    ("for-servers", True), ("for-clients", False), ("no-authority", False)])
 def test_moonctl_agrees_with_etcdctl(server, tmp_path, trusted, is_valid):
     bundle = tmp_path / "trusted.crt"
     bundle.write_text("".join((server.directory / (name + ".crt")).read_text() for name in trusted.split()))

@@ -17,14 +17,20 @@ public struct PolicyRejection: Error, Sendable, Hashable, CustomStringConvertibl
     /// The status that the plugin chose.
     public let status: StatusCode
 
+    /// Makes a rejection, for example for a fake ``KeyValueStore``.
+    public init(plugin: String, message: String, status: StatusCode = .permissionDenied, requestID: String? = nil) {
+        self.plugin = plugin
+        self.message = message
+        self.requestID = requestID
+        self.status = status
+    }
+
     /// - Parameter text: the message of the status, which repeats the plugin and the request id for other clients.
     init(_ text: String, plugin: String, status: StatusCode, requestID: String?) {
         let own = text.trimmingPrefix("plugin \(plugin): ")
         let suffix = requestID.map { " [id \($0)]" } ?? ""
-        self.plugin = plugin
-        message = String(own.dropLast(own.hasSuffix(suffix) ? suffix.count : 0))
-        self.requestID = requestID
-        self.status = status
+        let message = String(own.dropLast(own.hasSuffix(suffix) ? suffix.count : 0))
+        self.init(plugin: plugin, message: message, status: status, requestID: requestID)
     }
 
     /// The text that other clients show.

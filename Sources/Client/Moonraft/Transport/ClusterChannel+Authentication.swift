@@ -33,16 +33,22 @@ extension ClusterChannel {
 
     func startLogin(timeout: Duration?) -> TokenStore.Login? {
         guard let credentials = configuration.credentials else { return nil }
-        return tokens.login { [self] in
-            switch credentials.kind {
-            case .token(let token): return .success(token)
-            case .provider(let provider): return await ask(provider, for: "token").map { $0 }
-            case .password(let user, let provider):
-                switch await ask(provider, for: "password") {
-                case .success(let password):
-                    return await logIn(user, password, timeout: timeout ?? configuration.requestTimeout)
-                case .failure(let error): return .failure(error)
-                }
+        return tokens.login { [self] in await newToken(credentials, timeout: timeout ?? configuration.requestTimeout) }
+    }
+
+    func renewToken(of login: TokenStore.Login) {
+        guard let credentials = configuration.credentials else { return }
+        tokens.renew(login) { [self] in await newToken(credentials, timeout: configuration.requestTimeout) }
+    }
+
+    private func newToken(_ credentials: Credentials, timeout: Duration) async -> Result<String?, CallError> {
+        switch credentials.kind {
+        case .token(let token): return .success(token)
+        case .provider(let provider): return await ask(provider, for: "token").map { $0 }
+        case .password(let user, let provider):
+            switch await ask(provider, for: "password") {
+            case .success(let password): return await logIn(user, password, timeout: timeout)
+            case .failure(let error): return .failure(error)
             }
         }
     }

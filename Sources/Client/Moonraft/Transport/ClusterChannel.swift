@@ -181,6 +181,7 @@ package final class ClusterChannel: Sendable {
                 let decision = retry.failed(with: error, hadToken: token != nil)
                 if error.kind == .rejected { pool.noteSuccess() }
                 if decision.discardsToken, let login { tokens.discard(login) }
+                if decision.suspectsToken, let login { renewToken(of: login) }
                 if decision.leavesMember, let connection { leave(connection, because: error) }
                 let isAllowed = (options.retries || decision.discardsToken) && (isRepeatedAfterResponse || !hasResponse)
                 isInDoubt = isInDoubt || error.kind == .interrupted

@@ -5,6 +5,8 @@ struct RetryState {
         /// Whether later attempts and calls use the next endpoint.
         var leavesMember = false
         var discardsToken = false
+        /// Whether the token may be the cause, although no member has rejected it.
+        var suspectsToken = false
     }
 
     /// How many tokens the server may reject in one call. Each change of a user or role ends all JWTs of etcd 3.5.
@@ -50,7 +52,7 @@ struct RetryState {
             let isLasting = error.code == .internal && StreamFailure(error.message) != .reset
             // A restored etcd holds a call until its log has reached the index in the token, which may be never.
             let isSuspect = error.code == .deadlineExceeded && canLogIn && hadToken
-            return Decision(retries: effect != .write && !isLasting, leavesMember: true, discardsToken: isSuspect)
+            return Decision(retries: effect != .write && !isLasting, leavesMember: true, suspectsToken: isSuspect)
         case .rejected:
             return Decision()
         }

@@ -17,7 +17,7 @@ extension TLSOptions {
         ]
         // The client closes a connection when its member is silent, so it must not wait for that member's goodbye.
         configuration.shutdownTimeout = .milliseconds(1)
-        if let all = try trustRoots?.certificates() {
+        if let all = try trustRoots?.certificates().filter({ $0.isAuthority && $0.isForServers }) {
             // BoringSSL would take the first authority that fits, even if the file also has its renewed certificate.
             let valid = all.filter(\.isValidNow)
             configuration.trustRoots = .certificates((valid.isEmpty ? all : valid).map(\.asTrustAnchor))
@@ -39,7 +39,7 @@ extension TLSOptions {
     /// The trust roots that could be the certificate of this server itself.
     func trustedCertificates(of host: String) throws(ConnectError) -> [NIOSSLCertificate] {
         if insecureSkipVerify { return [] }
-        return try trustRoots?.certificates().filter { $0.isValidNow && $0.names(host) } ?? []
+        return try trustRoots?.certificates().filter { $0.isValidNow && $0.isForServers && $0.names(host) } ?? []
     }
 }
 

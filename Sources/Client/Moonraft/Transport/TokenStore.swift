@@ -10,6 +10,10 @@ final class TokenStore: Sendable {
         case failing(since: ContinuousClock.Instant)
     }
 
+    /// How long calls wait for a renewal before they go on with the old token.
+    private static let maxRenewalWait = Duration.milliseconds(250)
+
+    private let isRenewing = Atomic(false)
     private let current = Mutex<Login?>(nil)
     private let health = Mutex(Health.untried)
 
@@ -45,8 +49,37 @@ final class TokenStore: Sendable {
         }
     }
 
+    /// Replaces a token that may well be good. It stays in use if the new login fails or is slow, for example without a quorum.
+    func renew(_ login: Login, by fetch: @escaping @Sendable () async -> Result<String?, CallError>) {
+        guard let old = login.value, !isRenewing.exchange(true, ordering: .acquiring) else { return }
+        let interim = Login()
+        guard replace(login, with: interim) else { return isRenewing.store(false, ordering: .releasing) }
+        Task {
+            if await interim.wait(until: Self.maxRenewalWait.fromNow) == nil { interim.resolve(old) }
+        }
+        Task {
+            let result = await fetch()
+            if case .success = result {
+                let renewed = Login()
+                renewed.resolve(result)
+                replace(interim, with: renewed)
+            }
+            interim.resolve(result.flatMapError { _ in old })
+            isRenewing.store(false, ordering: .releasing)
+        }
+    }
+
     /// Does nothing if a newer login has replaced this one.
-    func discard(_ login: Login) { current.withLock { if $0 === login { $0 = nil } } }
+    func discard(_ login: Login) { replace(login, with: nil) }
+
+    @discardableResult
+    private func replace(_ old: Login, with new: Login?) -> Bool {
+        current.withLock { current in
+            guard current === old else { return false }
+            current = new
+            return true
+        }
+    }
 
     func adopt(from other: TokenStore) {
         let login = other.current.withLock { $0 }

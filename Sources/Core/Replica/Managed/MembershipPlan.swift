@@ -120,8 +120,10 @@ struct MembershipPlan {
     private func isAgreed(_ size: Int) -> Bool {
         let summary = wanted.summary(ofFirst: size)
         let staying = electorate.filter { stays($0, at: size) }
-        return !staying.isEmpty && staying.allSatisfy { $0.wanted == summary }
-            && isQuorum(voters.filter { !$0.isStopping }) { $0.isReachable && $0.wanted == summary }
+        func agrees(_ voter: Observed) -> Bool { voter.isReachable && voter.wanted == summary }
+        // A stopping voter cannot object, but it can agree.
+        return !staying.isEmpty && staying.allSatisfy(agrees)
+            && isQuorum(voters.filter { !$0.isStopping || agrees($0) }, agrees)
     }
 
     private var agreedSize: Int? {

@@ -82,7 +82,9 @@ struct CreateSecretsCommand: AsyncParsableCommand {
         new["ca.crt"] = Data(issuer.certificate)
         new["inputs.sha256"] = HashFunction.sha256.hash(inputs).withUnsafeBytes { Data($0) }
         let present = try await api.create(wanted.secret, type: "kubernetes.io/tls", unlessPresent: new)
-        if present["inputs.sha256"] != new["inputs.sha256"] { try await api.update(wanted.secret, new) }
+        // cert-manager may have had the Secret in another revision of the release, and has then left the digest as it was.
+        let isOurs = present["ca.crt"]?.contains(issuer.certificate) == true
+        if !isOurs || present["inputs.sha256"] != new["inputs.sha256"] { try await api.update(wanted.secret, new) }
     }
 
     /// - Parameters:

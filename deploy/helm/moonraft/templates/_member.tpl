@@ -7,7 +7,7 @@
 metadata:
   labels:
     {{- include "moonraft.memberLabels" . | nindent 4 }}
-    {{- with .Values.podLabels }}
+    {{- with omit .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
   annotations:

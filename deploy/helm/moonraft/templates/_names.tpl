@@ -6,7 +6,12 @@
 {{/* 48 characters leave room for the longest suffix, and for the revision hash in a pod's label. */}}
 {{- define "moonraft.fullname" -}}
 {{- $name := include "moonraft.name" . -}}
-{{- $default := contains $name .Release.Name | ternary .Release.Name (print .Release.Name "-" $name) -}}
+{{- /* A release's name may contain several aliases, so only the chart's own name is left out in that case. */ -}}
+{{- $isImplied := or (eq $name .Release.Name) (and (eq $name "moonraft") (contains $name .Release.Name)) -}}
+{{- $default := $isImplied | ternary .Release.Name (print .Release.Name "-" $name) -}}
+{{- if and (gt (len $default) 48) (ne .Chart.Name "moonraft") (not .Values.fullnameOverride) -}}
+  {{- fail (printf "%s is too long to stay different from the name of another alias; set fullnameOverride" $default) -}}
+{{- end -}}
 {{- .Values.fullnameOverride | default $default | trunc 48 | trimSuffix "-" -}}
 {{- end -}}
 

@@ -35,7 +35,7 @@ securityContext:
 labels:
   {{- include "moonraft.releaseLabels" $root | nindent 2 }}
   app.kubernetes.io/component: {{ last . }}
-  {{- with $root.Values.podLabels }}
+  {{- with omit $root.Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- with $root.Values.podAnnotations }}

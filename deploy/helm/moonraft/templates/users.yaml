@@ -15,6 +15,11 @@ data:
     {{- include "moonraft.toml.table" (dict "name" $role "permissions" $permissions) | trim | nindent 4 }}
     {{- end }}
     {{- range $user, $fields := .Values.auth.users }}
+    {{- range $fields.roles }}
+      {{- if not (or (eq . "root") (hasKey $.Values.auth.roles .)) }}
+        {{- fail (printf "the user %s has the role %s, which auth.roles does not declare" $user .) }}
+      {{- end }}
+    {{- end }}
     [[user]]
     {{- include "moonraft.toml.table" (dict "name" $user "roles" ($fields.roles | default list)) | trim | nindent 4 }}
     {{- if hasKey $secrets $user }}
