@@ -48,7 +48,8 @@ class Release:
         return base64.b64decode(self.get("secret", f"{NAME}-{suffix}")["data"][key]).decode()
 
     def remove(self):
-        self.kubectl("delete", "statefulsets,jobs", "--all")
+        # Without their Service, the members know that nobody will return, and stop at once.
+        self.kubectl("delete", "services,statefulsets,jobs", "--all")
         self.kubectl("delete", "pods", "--all", "--grace-period=1")
         self.cluster.kubectl("delete", "namespace", self.namespace, "--wait=false")
 
