@@ -297,7 +297,7 @@ def test_two_lost_volumes_make_no_empty_cluster_and_the_survivor_recovers_the_da
 
         with timed(f"recover the quorum for the {round} time"):
             store.deploy(recovery={"survivor": survivor})
-            store.kubectl("delete", "pod", survivor)
+            store.kubectl("delete", "pod", survivor, "--grace-period=1")
             store.wait_for_size(3, seconds=60)
         store.deploy(recovery={})
         marker = store.files_of(f"data-{survivor}") / "data/member/forced"
