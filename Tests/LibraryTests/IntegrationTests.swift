@@ -59,6 +59,8 @@ import Tracing
 
                 link.repair()
                 try await eventually { cache.age < .now - written - .seconds(1) }
+                // The tests' etcd is older than 3.5.13, so it may report progress ahead of the events.
+                if server == .etcd() { try await cache.wait { $0["k/a"] != nil } }
                 #expect(cache["k/a"] == "1")
             }
         }
