@@ -154,8 +154,8 @@ let package = Package(
         .target(
             name: "MoonraftRPC",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftText", deque, nio, nioHTTP1, nioLocks,
-                nioPosix, nioWebSocket,
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftText", deque, heap, nio, nioHTTP1,
+                nioLocks, nioPosix, nioWebSocket,
             ],
             path: "Sources/Transport/RPC",
             swiftSettings: hotPathSettings),

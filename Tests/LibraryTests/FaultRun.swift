@@ -3,7 +3,7 @@ import Moonraft
 import Testing
 
 /// The workload of Tests/torture/library.py, which meanwhile kills, freezes and cuts off members, changes the
-/// password, and takes its file away.
+/// password, and takes its file away. In the end it restores a backup.
 @Suite(.enabled(if: variables["FAULT_RUN_ENDPOINTS"] != nil, "Tests/torture/library.py runs it")) struct FaultRun {
     private static let participants = 3
 
@@ -50,12 +50,25 @@ import Testing
                 let isExact = try await watch.value == expected
                 #expect(isExact)
             }
+            try await followRestore(cache, clients)
         }
         let isInTurn = bodies.entries == bodies.entries.sorted()
         #expect(isInTurn && !bodies.entries.isEmpty && !acknowledged.entries.isEmpty)
         print(
             "\(acknowledged.entries.count) writes, \(unknownOutcomes.entries.count) unknown outcomes, "
                 + "\(bodies.entries.count / 2) lock bodies, \(lostLocks.entries.count) of them cancelled")
+    }
+
+    /// The backup has no keys. The cache must notice that by itself, and each client must replace its token.
+    private func followRestore(_ cache: Cache, _ clients: [MoonraftClient]) async throws {
+        try FileManager.default.removeItem(atPath: variables["FAULT_RUN_END"] ?? "")
+        try await cache.wait { $0.keyValues.isEmpty }
+        for (number, client) in clients.enumerated() {
+            // The first attempt may still carry the old token, which etcd lets time out.
+            let key: Key = "k/restored/\(number)"
+            if (try? await client.put(key, "")) == nil { try await client.put(key, "") }
+        }
+        try await cache.wait { $0.keyValues.count == clients.count }
     }
 
     private func secure(_ configuration: inout ClientConfiguration) {

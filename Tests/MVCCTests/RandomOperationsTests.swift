@@ -251,7 +251,7 @@ private struct RandomRun {
         case .compacted(let revision): .compacted(revision)
         case .futureRevision(let current): .future(current)
         case .corruptRecord(let revision): preconditionFailure("lost \(revision)")
-        case .sealed: preconditionFailure("sealed")
+        case .sealed, .sortTooLarge: preconditionFailure("sealed")
         }
     }
 

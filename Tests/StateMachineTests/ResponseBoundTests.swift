@@ -20,3 +20,12 @@ import Testing
     #expect(result.body.isEmpty)
     #expect(result.events?.events.count == 1, "the put of the transaction stands")
 }
+
+@Test func theResponsesOfOneTurnAreBoundedTogether() {
+    var configuration = StateMachineConfiguration()
+    configuration.maxResponseBytes = 150
+    let machine = Machine(configuration)
+    machine.put("a", String(repeating: "v", count: 100))
+    let errors = (0..<4).map { _ in machine.txn(Txn(then: [.get(Get("a")), .put(Put("b", ""))])).error }
+    #expect(errors == [nil, nil, nil, .responseTooLarge])
+}

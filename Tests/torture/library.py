@@ -1,6 +1,7 @@
 """Kills, freezes and cuts off members while the Swift library watches, locks and writes (Tests/LibraryTests/FaultRun.swift).
 
-The members have TLS, users and plugins, and the password of the library changes. The arguments after -- are the command that runs that test. scripts/test-library.sh passes them.
+The members have TLS, users and plugins, and the password of the library changes. In the end the cluster is restored from a backup
+of its beginning. The arguments after -- are the command that runs that test. scripts/test-library.sh passes them.
 """
 
 import argparse
@@ -18,7 +19,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 import accounts  # noqa: E402
 from certificates import Authority  # noqa: E402
 from cluster import SETTLE, Cluster  # noqa: E402
-from harness import IS_ETCD, ROOT, Client, free_port  # noqa: E402
+from harness import IS_ETCD, ROOT, Client, eventually, free_port, run  # noqa: E402
 from plugin_files import replace  # noqa: E402
 
 #: Seconds that a fault lasts: from less than an election to more than the TTL of the locks.
@@ -56,6 +57,22 @@ def change_password(cluster, chance, file):
     return "password"
 
 
+def back_up(cluster, file):
+    run([os.environ["ETCDCTL_BIN"], "--endpoints", cluster.wait_leader(SETTLE).url, "--user", "root:" + accounts.password("root"),
+         "snapshot", "save", file])
+
+
+def restore(cluster, file):
+    """Replaces the data of all members. That also brings the first password back."""
+    for member in cluster.list():
+        member.kill()
+        member.wipe()
+    for member in cluster.list():
+        run([os.environ["ETCDCTL_BIN"] if IS_ETCD else cluster.binary, "snapshot", "restore", file, "--data-dir", member.data,
+             "--name", member.name, "--initial-cluster", cluster.initial_cluster(), "--initial-advertise-peer-urls", member.peer_url])
+    cluster.start()
+
+
 def disturb(cluster, chance):
     """One fault of one member or of a majority, and its repair. Returns its name."""
     leader = cluster.wait_leader(SETTLE)
@@ -91,6 +108,8 @@ def main():
             accounts.add_user(root, "app", (accounts.BOTH, b"a", b"z"))
             accounts.switch_on(root)
         password.write_text(accounts.password("app"))
+        backup = Path(directory) / "backup"
+        back_up(cluster, backup)
         test = subprocess.Popen(options.command, env=dict(
             os.environ, FAULT_RUN_ENDPOINTS=",".join(endpoints), FAULT_RUN_END=str(end), FAULT_RUN_PASSWORD=str(password),
             FAULT_RUN_AUTHORITY=authority.path("ca.crt")))
@@ -101,6 +120,10 @@ def main():
                 faults.append(disturb(cluster, chance) if chance.randrange(4) else change_password(cluster, chance, password))
             end.touch()
             print("seed %d: %s" % (options.seed, ", ".join("%d %s" % (faults.count(f), f) for f in sorted(set(faults)))), flush=True)
+            # The test removes the file when it has checked the history.
+            eventually(lambda: not end.exists() or test.poll() is not None, 120)
+            replace(password, accounts.password("app"))
+            restore(cluster, backup)
             return test.wait(timeout=120)
         finally:
             test.kill()

@@ -756,6 +756,12 @@ function req:warn(text) end
 ---@param value string|number|boolean
 function req:annotate(name, value) end
 
+---Chooses the share that the request gets while the member is overloaded.
+---
+---May be called in admit_mutate.
+---@param class "high"|"normal"|"low"
+function req:set_class(class) end
+
 ---Sets a condition that is checked in the same step as the write; text and code are for the client.
 ---
 ---May be called in admit_mutate, admit_validate.

@@ -31,6 +31,8 @@ package enum ErrorReason: String, CaseIterable, Sendable {
     case importOver = "IMPORT_OVER"
     case timerStepTaken = "TIMER_STEP_TAKEN"
     case messageTooLarge = "MESSAGE_TOO_LARGE"
+    /// It would cause more work, or need more memory, than one request may.
+    case tooCostly = "TOO_COSTLY"
     case noSpace = "NO_SPACE"
     case damagedRecord = "DAMAGED_RECORD"
 
@@ -41,7 +43,8 @@ package enum ErrorReason: String, CaseIterable, Sendable {
         case .interrupted, .noSpace, .messageTooLarge, .damagedRecord: false
         case .invalidToken, .noLeader, .memberNotServing, .awaitingMigration, .importing, .overloaded, .pluginsChanged,
             .policy, .permissionDenied, .authenticationFailed, .authNotEnabled, .rootRoleMissing, .notFound,
-            .alreadyExists, .compacted, .futureRevision, .learnerNotReady, .notImporting, .importOver, .timerStepTaken:
+            .alreadyExists, .compacted, .futureRevision, .learnerNotReady, .notImporting, .importOver, .timerStepTaken,
+            .tooCostly:
             true
         }
     }

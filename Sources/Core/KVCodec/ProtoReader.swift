@@ -51,6 +51,8 @@ let maxGroupNesting = 64
 
     /// Whether everything has been read.
     @inlinable package var isAtEnd: Bool { left == 0 }
+    /// The bytes that have not been read.
+    @inlinable package var remainingCount: Int { left }
 
     /// The next field key; nil at the end of the message.
     @inlinable package mutating func next() throws(DecodeError) -> ProtoTag? {

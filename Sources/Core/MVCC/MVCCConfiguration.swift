@@ -4,6 +4,8 @@ package struct MVCCConfiguration: Sendable {
     package var rangeChunkKeys = 1_000
     /// The maximum number of record bytes copied per hold of the read lock.
     package var rangeChunkBytes = 1 << 20
+    /// The memory in which one range may sort or filter its keys.
+    package var maxSortBytes = 256 << 20
     /// A compaction collects about this many revisions, of 16 bytes each, before it deletes their records.
     package var obsoleteRecords = 2_000_000
     /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.

@@ -7,6 +7,8 @@ package enum MVCCError: Error, Equatable, Sendable {
     case futureRevision(current: Int64)
     /// Data from another cluster is being imported and cannot be read yet.
     case sealed
+    /// A range needs more memory to sort its keys than `MVCCConfiguration.maxSortBytes`.
+    case sortTooLarge(limit: Int)
     /// A stored record fails its checksum, is missing, or cannot be decoded.
     case corruptRecord(Revision)
 }

@@ -141,6 +141,19 @@ extension MVCCStore {
         visitLive(key, rangeEnd, body)
     }
 
+    /// Whether all live keys of a range with an end pass a test, including the transaction's own writes. It is quicker than
+    /// ``metadataInRange(key:rangeEnd:_:)``, because the index need not assemble the keys.
+    package func allInRange(
+        key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer, satisfy test: (KeyMetadata) -> Bool
+    ) -> Bool {
+        precondition(transaction != nil, "metadata outside a transaction")
+        let failed = index.walk(key, rangeEnd, after: nil, revision: .max, isCurrent: true, maxEntries: .max) {
+            place, _ in
+            test(place.entry.metadata)
+        }
+        return failed == nil
+    }
+
     /// The record of a version, valid until `commit`; nil when it is damaged.
     package func record(of metadata: KeyMetadata) -> UnsafeRawBufferPointer? {
         record(inTransaction: metadata.revision)
@@ -176,8 +189,17 @@ extension MVCCStore {
     @inline(__always) private func nextRevision() -> Revision {
         guard let open = transaction else { preconditionFailure("write outside a transaction") }
         transaction?.nextSub = open.nextSub &+ 1
+        noteProgress()
         return Revision(main: open.main, sub: open.nextSub)
     }
+
+    /// Counts a small step of a write, and calls ``onProgress`` now and then.
+    @inline(__always) package func noteProgress() {
+        progress &+= 1
+        if progress % Self.stepsPerProgressCall == 0 { onProgress?() }
+    }
+
+    private static var stepsPerProgressCall: UInt64 { 16_384 }
 
     /// The version of the entry that a read at `main - 1` sees; nil when there is none or it is a tombstone.
     static func versionBefore(_ main: Int64, _ entry: KeyEntry) -> Revision? {

@@ -35,6 +35,9 @@ import Synchronization
 
     // Only the replica uses the following properties.
     var holdsWriteLock = false
+    /// Lets the writer attend to urgent things during a long write. It must not use the store.
+    package var onProgress: (() -> Void)?
+    var progress: UInt64 = 0
     var transaction: TransactionState?
     /// Changes of the open transaction in order. Their records are in the record buffer.
     var changes: [Change] = []

@@ -42,12 +42,12 @@ package final class RangeCursor {
     /// The store's revision when the range was opened.
     package var storeRevision: Int64 { read.result.revision }
 
-    /// The memory that a sorted or filtered range holds until its end, in bytes.
-    package var memoryBytes: Int { read.memoryBytes }
+    /// The memory that a sorted or filtered range holds until its end, in bytes. It is known after `measure`.
+    package private(set) var memoryBytes = 0
 
     /// Appends the next keys as `MVCCStore.range` does, until `writer` holds `bytes` bytes or the range ends.
     ///
-    /// - Throws: `.corruptRecord`; `.compacted` if the store has been restored.
+    /// - Throws: `.corruptRecord`, `.sortTooLarge`; `.compacted` if the store has been restored.
     package func read(upTo bytes: Int, reader: RecordReader, into writer: inout ByteWriter) throws(MVCCError) {
         while !isAtEnd && writer.count < bytes {
             isAtEnd = try step(&read, maxBytes: bytes - writer.count, reader, &writer)
@@ -77,6 +77,10 @@ package final class RangeCursor {
     private func step(
         _ read: inout RangeRead, maxBytes: Int, _ reader: RecordReader, _ writer: inout ByteWriter
     ) throws(MVCCError) -> Bool {
+        read.sortWithoutLock()
+        memoryBytes = max(memoryBytes, read.memoryBytes)
+        let limit = store.configuration.maxSortBytes
+        guard memoryBytes <= limit else { throw .sortTooLarge(limit: limit) }
         var session = ReaderSession(reader)
         store.lock.lockForReading()
         defer {

@@ -19,7 +19,7 @@ struct RangeRead {
         var value: Range<Int>
     }
 
-    private enum Stage { case collecting, writing }
+    private enum Stage { case collecting, sorting, writing }
 
     private let query: RangeQuery
     /// The revision to read.
@@ -48,7 +48,20 @@ struct RangeRead {
     }
 
     /// The approximate memory of the keys that have been collected for sorting.
-    var memoryBytes: Int { candidates.capacity * MemoryLayout<Candidate>.stride + scratch.capacity }
+    var memoryBytes: Int { candidates.count * MemoryLayout<Candidate>.stride + scratch.count }
+
+    /// A sort of more keys than this is left to ``sortWithoutLock()``.
+    private static let maxKeysSortedInStep = 4_096
+
+    /// The number of collected keys at which those beyond the limit of a query are dropped.
+    private var maxCandidates: Int {
+        query.limit > 0 && query.limit < 1 << 40 ? 2 * (Int(query.limit) + 1) + 1_024 : .max
+    }
+
+    /// Does the long sorts that are due. Call it between two steps, so that writers do not wait for them.
+    mutating func sortWithoutLock() {
+        if stage == .collecting { prune() } else if stage == .sorting { endCollecting() }
+    }
 
     /// Reads one chunk of the store's usual size. The caller must hold the lock.
     mutating func step(
@@ -78,6 +91,7 @@ struct RangeRead {
         } else if stage == .collecting {
             finished = collectStep(store, isCurrent, &session, &writer, maxKeys, maxBytes)
         } else {
+            if stage == .sorting { endCollecting() }
             finished = writeStep(store, &session, &writer, maxKeys, maxBytes)
         }
         if let failure { throw .corruptRecord(failure) }
@@ -238,13 +252,19 @@ struct RangeRead {
         if failure != nil { return false }
         guard pause(paused) || (isCounted && taken == fetchLimit) else { return false }
         result.count = Int64(knownCount ?? counted)
+        stage = .sorting
+        if maxKeys != .max, candidates.count > Self.maxKeysSortedInStep { return false }
+        endCollecting()
+        return writeStep(store, &session, &writer, maxKeys, maxBytes)
+    }
+
+    private mutating func endCollecting() {
         sort()
         if query.limit > 0 && candidates.count > Int(clamping: query.limit) {
             candidates.removeLast(candidates.count &- Int(clamping: query.limit))
             result.more = true
         }
         stage = .writing
-        return writeStep(store, &session, &writer, maxKeys, maxBytes)
     }
 
     private mutating func collect(
@@ -274,7 +294,7 @@ struct RangeRead {
         guard query.passesFilter(mod: version.main, create: candidate.create) else { return }
         if query.keysOnly { candidate.key = place.withKey { keep($0) } }
         candidates.append(candidate)
-        prune()
+        if candidates.count <= Self.maxKeysSortedInStep { prune() }
     }
 
     private mutating func keep(_ bytes: UnsafeRawBufferPointer) -> Range<Int> {
@@ -286,9 +306,8 @@ struct RangeRead {
     /// With a limit, only the best `limit + 1` candidates matter. Drops the others from time to time, so a query
     /// like "the newest key with this prefix" needs little memory for a range of any size.
     private mutating func prune() {
-        guard query.limit > 0, query.limit < 1 << 40 else { return }
+        if candidates.count < maxCandidates { return }
         let needed = Int(query.limit) &+ 1
-        if candidates.count < 2 &* needed &+ 1_024 { return }
         sort()
         candidates.removeLast(candidates.count &- needed)
         let old = scratch

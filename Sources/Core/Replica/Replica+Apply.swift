@@ -14,6 +14,7 @@ extension Replica {
         let wasPending = machine.history.isPending
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
         effects.responses.reserveCapacity(effects.responses.count + entries.count)
+        machine.heldResponseBytes = 0
         var position = 0
         var count = entries.count
         while position < count {
@@ -61,7 +62,7 @@ extension Replica {
         case .normal:
             // An entry without a command also advances the applied index.
             let result = machine.apply(
-                index: entry.index, term: entry.term, data: entry.data, now: time)
+                index: entry.index, term: entry.term, data: entry.data, now: time, isAwaited: mayBeAwaited(entry))
             if machine.hasReadDamage, !isSoleVoter { return false }
             if case .featureLevelUnsupported(let number) = result.effect {
                 effects.fatal = UnsupportedFeatureLevel(number: number).description
@@ -81,6 +82,11 @@ extension Replica {
             if entry.index == hashReporter.awaitedIndex { reportHash() }
         }
         return true
+    }
+
+    /// Whether the entry may be a proposal of this member. A forwarded one has the tag of its member; a leader's has none.
+    private func mayBeAwaited(_ entry: Entry) -> Bool {
+        EntryTag(command: entry.data).map { $0.run == run } ?? (waiting.entries.count + waiting.uncertain.count > 0)
     }
 
     /// The proposal of this member that became this entry.

@@ -69,6 +69,7 @@ extension Replica {
         guard !backend.isCommitting, effects.commit == nil,
             now >= backend.nextCommit || hasBatchOfDeletions
                 || backend.unfrozenEntries >= configuration.backendBatchRecords
+                || backend.unfrozenBytes >= configuration.backendBatchBytes
         else { return }
         backend.nextCommit = now + configuration.backendInterval
         commitBackend(now)

@@ -25,6 +25,8 @@ extension Replica {
         isCheckDue = true
         if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
+        // A long apply has kept these batches from the disk, so the disk is not at fault.
+        if pause > configuration.electionTimeout / 2 { persistStarted = persistStarted.map { ($0.sequence, now) } }
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {

@@ -248,7 +248,10 @@ package final class Replica {
                     "member \(message.from) sent a snapshot message without its data")
                 return
             }
-            if case .append = message.body, isHaltedLogFull { return }
+            // The leader repeats what is dropped here.
+            if case .append = message.body, isHaltedLogFull || backend.pendingBytes > configuration.maxPendingBytes {
+                return
+            }
             step(message)
         case .request(let request): handle(request, now: now)
         case .response(let response): handle(response, now: now)

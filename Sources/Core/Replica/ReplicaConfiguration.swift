@@ -37,7 +37,10 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingProposals = 50_000
     /// Reads and renewals that wait for the next confirmation; further ones are rejected.
     package var maxPendingReads = 65_536
-    /// Applied bytes that are not in the backend yet. Above this limit proposals are rejected.
+    /// Commit early after this many applied bytes. A large commit needs memory, and keeps the disk from the log.
+    package var backendBatchBytes = 8 << 20
+    /// Applied bytes that are not in the backend yet. Above this limit proposals are rejected, and a follower takes no more
+    /// entries.
     package var maxPendingBytes = 512 << 20
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256

@@ -99,7 +99,7 @@ extension StateMachine {
         _ request: PutRequestView, over previous: KeyMetadata, into writer: inout ByteWriter
     ) {
         // The record stays valid until the commit, even if the transaction writes the key again.
-        if request.prevKV {
+        if request.prevKV, buildsResponse {
             if let record = store.record(of: previous) { writer.message(2, record) } else { hasReadDamage = true }
         }
         var value = request.value
@@ -123,7 +123,7 @@ extension StateMachine {
     /// Deletes a range and detaches its keys from their leases. Writes fields 2 and 3 of DeleteRangeResponse.
     func deleteRange(_ request: DeleteRangeRequestView, into writer: inout ByteWriter) {
         var previous = ByteWriter(capacity: 0)
-        if request.prevKV {
+        if request.prevKV, buildsResponse {
             rangeForDelete(request, into: &previous)
         }
         writer.int64(2, delete(request.key, request.rangeEnd))
@@ -169,6 +169,7 @@ extension ApplyError {
         case .compacted: self = .compacted
         case .futureRevision: self = .futureRevision
         case .sealed: self = .importing
+        case .sortTooLarge: self = .responseTooLarge
         case .corruptRecord: self = .dataLoss
         }
     }

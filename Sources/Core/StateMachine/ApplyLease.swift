@@ -35,7 +35,7 @@ extension StateMachine {
         let expired = origin == .core
         // Its keys belong to many clients, and none of them has asked for it.
         if lease.isShared && !expired { throw .leaseIsShared }
-        let keys = lease.sortedKeys
+        let keys = lease.sortedKeys(noting: store.noteProgress)
         var events: EventBatch?
         if !keys.isEmpty || openAdditions != nil {
             store.begin(reader: reader)

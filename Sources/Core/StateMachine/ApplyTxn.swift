@@ -36,14 +36,21 @@ extension StateMachine {
         var rest = path[...]
         carryOut(request, &rest, into: &writer)
         let events = commitWrites(reason: reason(for: origin, otherwise: .transaction))
-        if writer.count > configuration.maxResponseBytes {
+        if writer.count > maxResponseBytes {
             // The writes have happened; only the response is dropped.
             return ApplyResult(
                 error: .responseTooLarge, revision: store.currentRevision, events: events)
         }
+        heldResponseBytes += writer.count
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
             body: fits ? writer.bytes : [], events: events)
+    }
+
+    /// Estimates keep the responses of a turn small, unless earlier entries have made their keys grow since.
+    private var maxResponseBytes: Int {
+        let limit = configuration.maxResponseBytes
+        return heldResponseBytes > 2 * limit ? limit / 128 : limit
     }
 
     /// The first two passes: finds the branches that will run, and checks their operations.
@@ -74,14 +81,10 @@ extension StateMachine {
             }
             return holds(compare, metadata)
         }
-        var found = false
-        var result = true
-        store.metadataInRange(key: compare.key, rangeEnd: compare.rangeEnd) { _, metadata in
-            found = true
-            result = holds(compare, metadata)
-            return result
+        if store.total(inTransaction: compare.key, rangeEnd: compare.rangeEnd).keys == 0 {
+            return Comparison.holdsForNothing(compare)
         }
-        return found ? result : Comparison.holdsForNothing(compare)
+        return store.allInRange(key: compare.key, rangeEnd: compare.rangeEnd) { holds(compare, $0) }
     }
 
     func holds(_ compare: CompareView, _ metadata: KeyMetadata) -> Bool {
@@ -145,7 +148,7 @@ extension StateMachine {
             case .range(let range):
                 // Stop reading once the response is too large. Otherwise a transaction with many wide ranges would
                 // exhaust memory, and do so again at every replay of the log.
-                if writer.count > configuration.maxResponseBytes { continue }
+                if writer.count > maxResponseBytes { continue }
                 carryOut(range, into: &writer)
                 writer.closeResponse(from: start, field: ResponseField.range)
             case .put(let put):
@@ -168,6 +171,7 @@ extension StateMachine {
 
     private func carryOut(_ request: RangeRequestView, into writer: inout ByteWriter) {
         operations.ranges &+= 1
+        guard buildsResponse else { return }
         writer.innerHeader(revision: store.transactionRevision)
         do throws(MVCCError) {
             let result = try store.range(inTransaction: RangeQuery(request), into: &writer)

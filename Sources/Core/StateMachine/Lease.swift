@@ -62,9 +62,11 @@ final class Lease {
     func guardedKeys(for user: AuthName) -> Set<LeaseKey> { scriptKeys.guarded(keys, for: user.text) }
 
     /// The keys in ascending order.
-    var sortedKeys: [[UInt8]] { Self.sorted(keys) }
+    ///
+    /// - Parameter noteProgress: called for each small step of the sort.
+    func sortedKeys(noting noteProgress: () -> Void = {}) -> [[UInt8]] { Self.sorted(keys, noting: noteProgress) }
 
-    static func sorted(_ unordered: some Collection<LeaseKey>) -> [[UInt8]] {
+    static func sorted(_ unordered: some Collection<LeaseKey>, noting noteProgress: () -> Void = {}) -> [[UInt8]] {
         let keys = unordered.map(\.bytes)
         guard keys.count > 1 else { return keys }
         // Comparing arrays is slow. The eight bytes after the common prefix decide most comparisons.
@@ -75,7 +77,8 @@ final class Lease {
             return (head: head, position: position)
         }
         let sorted = heads.sorted { left, right in
-            left.head != right.head
+            noteProgress()
+            return left.head != right.head
                 ? left.head < right.head : keys[left.position].lexicographicallyPrecedes(keys[right.position])
         }
         return sorted.map { keys[$0.position] }
@@ -83,7 +86,7 @@ final class Lease {
 
     /// The keys for a client. Short lists are sorted for people. etcd promises no order, and sorting a long list would
     /// hold up the replica.
-    var listedKeys: [[UInt8]] { keys.count <= Self.maxSortedForClients ? sortedKeys : keys.map(\.bytes) }
+    var listedKeys: [[UInt8]] { keys.count <= Self.maxSortedForClients ? sortedKeys() : keys.map(\.bytes) }
     private static let maxSortedForClients = 1_000
 
     /// The value in bucket `lease`: the message `Lease` of proto/formats/state.proto. A checkpoint always has field 4, also

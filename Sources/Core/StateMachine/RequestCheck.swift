@@ -66,6 +66,24 @@ package enum RequestCheck {
         }
     }
 
+    /// The comparisons and operations of a transaction on all its levels. It allocates nothing either.
+    package static func operationCount(_ txn: UnsafeRawBufferPointer, depth: Int = 0) -> Int {
+        var count = 0
+        _ = containsField(txn, 1...1) { _ in
+            count += 1
+            return false
+        }
+        _ = containsField(txn, 2...3) { operation in
+            count += 1
+            return depth < maxTxnNesting
+                && containsField(operation, 4...4) { nested in
+                    count += operationCount(nested, depth: depth + 1)
+                    return false
+                }
+        }
+        return count
+    }
+
     private static func containsField(
         _ message: UnsafeRawBufferPointer, _ numbers: ClosedRange<UInt32>, where test: (UnsafeRawBufferPointer) -> Bool
     ) -> Bool {

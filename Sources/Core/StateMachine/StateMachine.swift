@@ -38,6 +38,10 @@ package final class StateMachine {
     /// Set while a command with additions is carried out.
     var openAdditions: OpenAdditions?
 
+    /// Whether somebody waits for the response to the entry that is being applied.
+    var buildsResponse = true
+    /// The bytes of the transactions' responses that have not been handed out yet. The replica resets it.
+    package var heldResponseBytes = 0
     /// Nil unless data is being imported from etcd.
     package internal(set) var importing: ImportState?
     /// The id of the cluster whose data was imported; 0 if there is none.
@@ -90,7 +94,13 @@ package final class StateMachine {
     /// Applies one entry. Empty `data` only advances the applied index.
     ///
     /// The caller must hold `store.beginBatch()`. Indexes must ascend.
-    package func apply(index: UInt64, term: UInt64, data: [UInt8], now: LeaseTime) -> ApplyResult {
+    ///
+    /// - Parameter isAwaited: false if no client of this member waits for the response. The result then lacks the keys and
+    ///   values that would be read only for it.
+    package func apply(index: UInt64, term: UInt64, data: [UInt8], now: LeaseTime, isAwaited: Bool = true)
+        -> ApplyResult
+    {
+        buildsResponse = isAwaited
         if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }

@@ -11,8 +11,8 @@ package enum TxnReader {
     static let chunkedAttempts = 2
     /// Largest response in bytes. Transactions that go through the log have the same limit.
     static let maxResponseBytes = 256 << 20
-    /// Keys per chunk of a comparison over a range.
-    static let compareChunkKeys: Int64 = 1000
+    /// Bytes per chunk of a comparison over a range.
+    static let compareChunkBytes = 64 << 10
 
     private typealias RangeReading = (RangeQuery, inout ByteWriter) throws(MVCCError) ->
         RangeResult
@@ -69,6 +69,38 @@ package enum TxnReader {
         }
     }
 
+    /// Evaluates the comparisons, and opens the ranges of the branch that they choose. So a large response can be read in
+    /// parts.
+    ///
+    /// - Throws: as ``execute(_:store:reader:into:)``.
+    package static func open(_ request: TxnRequestView, store: MVCCStore, reader: RecordReader) throws(ApplyError)
+        -> (revision: Int64, succeeded: Bool, ranges: [RangeCursor])
+    {
+        var attemptsLeft = chunkedAttempts
+        while true {
+            let look = try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
+                if snapshot.isSealed { throw .importing }
+                return try Self.look(request, &snapshot)
+            }
+            do throws(ApplyError) {
+
+                let (succeeded, ranges) = try branch(request, look, compactRevision: store.compactRevision) {
+                    (query, writer) throws(MVCCError) in try store.range(query, reader: reader, into: &writer)
+                }
+                return (
+                    look.revision, succeeded, try ranges.map { query throws(ApplyError) in try cursor(query, store) }
+                )
+            } catch {
+                attemptsLeft -= 1
+                if error != .compacted || look.revision >= store.compactRevision || attemptsLeft < 0 { throw error }
+            }
+        }
+    }
+
+    private static func cursor(_ query: RangeQuery, _ store: MVCCStore) throws(ApplyError) -> RangeCursor {
+        do { return try RangeCursor(query, in: store) } catch { throw ApplyError(error) }
+    }
+
     /// Evaluates the comparisons of single keys under one short hold of the lock.
     private static func look(_ request: TxnRequestView, _ snapshot: inout StoreSnapshot) throws(ApplyError)
         -> PinnedRead
@@ -91,29 +123,37 @@ package enum TxnReader {
         return Comparison.holds(compare, view)
     }
 
-    /// Evaluates comparisons over ranges and reads the ranges, all at the pinned revision.
-    private static func respond(
-        _ request: TxnRequestView, _ look: PinnedRead, compactRevision: Int64,
-        into writer: inout ByteWriter, reading: RangeReading
-    ) throws(ApplyError) {
+    /// Evaluates the comparisons over ranges, and returns the ranges of the chosen branch, all at the pinned revision.
+    private static func branch(
+        _ request: TxnRequestView, _ look: PinnedRead, compactRevision: Int64, reading: RangeReading
+    ) throws(ApplyError) -> (succeeded: Bool, ranges: [RangeQuery]) {
         var succeeded = look.holds
         for compare in request.compare where succeeded && !compare.rangeEnd.isEmpty {
             succeeded = try holds(compare, at: look.revision, reading: reading)
         }
-        let operations = succeeded ? request.success : request.failure
-        for case .range(let range) in operations where range.revision != 0 {
+        var ranges: [RangeQuery] = []
+        for case .range(var range) in succeeded ? request.success : request.failure {
             if range.revision > look.revision { throw .futureRevision }
-            if range.revision < compactRevision { throw .compacted }
+            if range.revision != 0, range.revision < compactRevision { throw .compacted }
+            if range.revision <= 0 { range.revision = look.revision }
+            ranges.append(RangeQuery(range))
         }
+        return (succeeded, ranges)
+    }
+
+    private static func respond(
+        _ request: TxnRequestView, _ look: PinnedRead, compactRevision: Int64,
+        into writer: inout ByteWriter, reading: RangeReading
+    ) throws(ApplyError) {
+        let (succeeded, ranges) = try branch(request, look, compactRevision: compactRevision, reading: reading)
         let responseStart = writer.count
         writer.bool(2, succeeded)
-        for case .range(var range) in operations {
+        for range in ranges {
             if writer.count - responseStart > maxResponseBytes { throw .responseTooLarge }
-            if range.revision <= 0 { range.revision = look.revision }
             let start = writer.count
             writer.innerHeader(revision: look.revision)
             do throws(MVCCError) {
-                let result = try reading(RangeQuery(range), &writer)
+                let result = try reading(range, &writer)
                 writer.bool(3, result.more)
                 writer.int64(4, result.count)
             } catch {
@@ -135,7 +175,7 @@ package enum TxnReader {
             let more = try next.withUnsafeBufferPointer { key throws(ApplyError) in
                 var query = RangeQuery(key: UnsafeRawBufferPointer(key), rangeEnd: compare.rangeEnd)
                 query.revision = revision
-                query.limit = compareChunkKeys
+                query.maxBytes = compareChunkBytes
                 do throws(MVCCError) {
                     return try reading(query, &chunk).more
                 } catch {

@@ -19,15 +19,25 @@ extension ByteWriter {
     /// Wraps what was written since `start` in a ResponseOp with member `field`, and makes that an element of
     /// `responses` (field 3 of TxnResponse). Moves the content once.
     mutating func closeResponse(from start: Int, field: UInt32) {
-        let inner = count &- start
-        let innerPrefix = 1 &+ varintSize(UInt64(inner))
-        let outer = innerPrefix &+ inner
         var prefix = ByteWriter(capacity: 24)
-        prefix.tag(3, 2)
-        prefix.varint(UInt64(outer))
-        prefix.tag(field, 2)
-        prefix.varint(UInt64(inner))
+        prefix.responsePrefix(field: field, length: count &- start)
         bytes.insert(contentsOf: prefix.bytes, at: start)
+    }
+
+    /// Begins the response to a range of a transaction, up to its first key.
+    ///
+    /// - Parameter length: the bytes of the fields that follow the header.
+    package mutating func beginRangeResponse(revision: Int64, length: Int) {
+        let header = ByteWriter.encode { $0.innerHeader(revision: revision) }
+        responsePrefix(field: ResponseField.range, length: header.count + length)
+        raw(header)
+    }
+
+    private mutating func responsePrefix(field: UInt32, length: Int) {
+        tag(3, 2)
+        varint(UInt64(1 &+ varintSize(UInt64(length)) &+ length))
+        tag(field, 2)
+        varint(UInt64(length))
     }
 
     /// Changes the field number of consecutive length-delimited fields from `old` to `new`. Both must be below 16.

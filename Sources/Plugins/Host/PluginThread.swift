@@ -89,7 +89,7 @@ package final class PluginThread: Sendable {
         self.fatal = fatal
         let jobs = jobs
         subscriber = EventSubscriber(
-            maxEvents: 8_192, maxBytes: 64 << 20, startRevision: node.store.currentRevision,
+            maxEvents: 8_192, maxBytes: node.options.memory.events, startRevision: node.store.currentRevision,
             isActive: false,
             notify: {
                 // If the queue is full, the thread is awake and checks for events anyway. Not urgent, because events

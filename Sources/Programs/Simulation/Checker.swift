@@ -260,7 +260,7 @@ final class Checker {
 
     // MARK: Applying
 
-    /// Checks that the same entry gives the same response on every member and after every restart.
+    /// Checks that the same entry has the same result on every member and after every restart.
     func applied(_ entry: AppliedEntry, by member: MemberID) {
         require(
             isCommitted(index: entry.index, term: entry.term),
@@ -269,7 +269,9 @@ final class Checker {
         if let expectation = expectations[entry.index], entry.result.error != .pluginsChanged {
             check(entry, expectation, of: member)
         }
-        var digest = fold(entry.result.body, UInt64(bitPattern: entry.result.revision))
+        // Only the member whose client waits reads keys for a response.
+        let isSameBody = entry.kind != .put && entry.kind != .deleteRange && entry.kind != .txn
+        var digest = fold(isSameBody ? entry.result.body : [], UInt64(bitPattern: entry.result.revision))
         if let events = entry.result.events { digest = fold(events.bytes, digest) }
         digest = fold(Array("\(entry.result.effect) \(String(describing: entry.result.error))".utf8), digest)
         if let other = results[entry.index] {

@@ -109,8 +109,10 @@ final class DeclaredUsers {
             present.users[name] = Accounts.User(roles: Set(user.roles.map(\.text)))
             guard let password = wanted.users[name]?.password else { continue }
             if !user.hasPassword {
+                // As in etcd, root can be deleted only while authentication is off.
+                let when = user.name == AuthState.root ? " while authentication is off" : ""
                 logger.warning(
-                    "a declared user was created without a password; delete it", metadata: ["user": "\(name)"])
+                    "a declared user was created without a password; delete it\(when)", metadata: ["user": "\(name)"])
             } else if verified[name] != user.passwordHash, !Bcrypt.isCorrect(Array(password.utf8), user.passwordHash) {
                 continue
             }

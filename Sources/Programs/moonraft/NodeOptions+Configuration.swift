@@ -44,6 +44,12 @@ extension NodeOptions {
         replica.snapshotCount = UInt64(settings.raft.snapshotCount)
         replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
         replica.maxPendingProposals = settings.limits.pendingProposals
+        memory = MemoryBudget(bytes: settings.limits.memoryBytes)
+        replica.backendBatchBytes = memory.backlog / 4
+        replica.maxPendingBytes = max(memory.maxBacklog, 4 * settings.limits.maxRequestBytes)
+        machine.maxResponseBytes = memory.builtResponse(settings.limits)
+        store.maxSortBytes = machine.maxResponseBytes
+        store.recentRecordBytes = min(store.recentRecordBytes, memory.events)
         slowApplyTime = settings.log.slowApply.limit
         switch settings.compaction.automatic {
         case .off: replica.autoCompaction = .off
@@ -98,9 +104,24 @@ extension BackupOptions {
     }
 }
 
+extension MemoryBudget {
+    /// The largest value fits in any case.
+    fileprivate func builtResponse(_ limits: NodeConfiguration.Limits) -> Int {
+        max(builtResponse, 2 * limits.maxRequestBytes)
+    }
+}
+
 extension APIOptions {
-    init(_ settings: NodeConfiguration) {
+    init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
         self.init()
+        maxTxnSteps = settings.limits.maxTransactionSteps
+        prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
+        maxBuiltResponseBytes = memory.builtResponse(settings.limits)
+        maxProposalWindowBytes = memory.proposals / loops
+        maxBacklogBytes = memory.backlog
+        maxWatcherBytes = memory.watchers / loops
+        maxLockWaiterBytes = memory.lockWaiters / loops
+        eventQueueBytes = memory.events
         maxRequestBytes = settings.limits.maxRequestBytes
         maxTxnOps = settings.limits.maxTransactionOperations
         // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
@@ -126,11 +147,20 @@ extension APIOptions {
 }
 
 extension RPCServerConfiguration {
-    init(_ settings: NodeConfiguration) {
+    init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
         self.init(
             settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes,
             streamBufferBytes: settings.watch.streamBufferBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
+        weights.users = NodeConfiguration.Fairness.weights(settings.fairness.userWeights)
+        weights.roles = NodeConfiguration.Fairness.weights(settings.fairness.roleWeights)
+        maxCallBytesPerLoop = memory.calls / loops
+        maxBodyBytesPerLoop = memory.bodies / loops
+        maxPartialBytesPerLoop = max(memory.incompleteMessages / loops, 4 * maxHTTPBodyBytes)
+        maxMetadataBytesPerLoop = memory.metadata / loops
+        assuredMetadataBytesPerConnection = min(assuredMetadataBytesPerConnection, maxMetadataBytesPerLoop / 256)
+        maxBufferedBytesPerLoop = memory.unreadResponses / loops
+        maxStreamsPerLoop = min(maxStreamsPerLoop, memory.streams / loops)
     }
 }
 

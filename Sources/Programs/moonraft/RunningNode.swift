@@ -75,20 +75,25 @@ final class RunningNode {
         }
         sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
         sharedPlugins.start()
-        var serving = APIOptions(settings)
+        var serving = APIOptions(settings, options.memory, loops: loops)
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
         let backups = ScheduledBackups(settings, node, peers)
         self.backups = backups
-        serving.otherMetrics = { [tls, peerTLS] out in
+        serving.otherMetrics = { [tls, peerTLS, memory = options.memory] out in
+            out.single(
+                "moonraft_memory_budget_bytes", .gauge,
+                "The memory from which the member sizes its queues (limits.memory).",
+                Double(memory.bytes))
             backups?.writeMetrics(to: &out)
             TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
             tls?.writeMetrics(to: &out)
         }
         server = try APIServer(
             node: node, options: serving,
-            configuration: RPCServerConfiguration(settings), loopCount: loops, policy: policy,
+            configuration: RPCServerConfiguration(settings, options.memory, loops: loops), loopCount: loops,
+            policy: policy,
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         peers.serveQueries(server.peerQueryHandler)

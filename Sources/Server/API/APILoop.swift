@@ -9,6 +9,7 @@ final class APILoop {
     let metrics: MetricsPage
     private let hub: WatchHub
     private let queues: ConcurrencyContext
+    private let longReads: LongReads
     private let kv: KVService
     private let lease: LeaseService
     private let maintenance: MaintenanceService
@@ -34,7 +35,8 @@ final class APILoop {
         path = RequestPath(context, gate)
         hub = WatchHub(context, path.access)
         queues = ConcurrencyContext(path, rangeThread)
-        kv = KVService(path, LongReads(context, rangeThread))
+        longReads = LongReads(context, rangeThread)
+        kv = KVService(path, longReads)
         lease = LeaseService(context)
         maintenance = MaintenanceService(context, gate)
         cluster = ClusterService(context)
@@ -69,6 +71,8 @@ final class APILoop {
 
     /// Ends the requests that wait, so their audit records are written before the plugins stop.
     func stopWaiting() {
+        context.loop.scheduler.runAll()
+        context.proposals.stopWaiting()
         context.stopWaitingForSpace()
         path.gate?.conflicts.check()
     }
@@ -80,7 +84,7 @@ final class APILoop {
         case .deleteRange: path.unary(kv.deleteRange)
         case .txn: path.unary(kv.txn)
         case .compact: path.unary(kv.compact)
-        case .rangeStream: path.handled { [path] _ in RangeStreamCall(path) }
+        case .rangeStream: path.handled { [path, longReads] _ in RangeStreamCall(path, longReads) }
         case .watch: path.handled { [path, hub] in WatchStream(path, hub, $0) }
         case .leaseGrant: path.unary(lease.grant)
         case .leaseRevoke: path.unary(lease.revoke)

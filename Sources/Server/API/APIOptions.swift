@@ -12,6 +12,10 @@ package struct APIOptions: Sendable {
     package var maxRequestBytes = NodeConfiguration().limits.maxRequestBytes
     /// Operations of one transaction (`limits.max-txn-ops`).
     package var maxTxnOps = NodeConfiguration().limits.maxTransactionOperations
+    /// The work of a transaction that writes (`limits.max-txn-steps`).
+    package var maxTxnSteps = NodeConfiguration().limits.maxTransactionSteps
+    /// `fairness.prefix-weights`
+    package var prefixWeights: [String: Double] = [:]
     /// The shortest TTL of a lease. A request for less gets this TTL (etcd: 1.5 election timeouts, rounded up).
     package var minimumLeaseTTLSeconds: Int64 = 2
     /// Nil: no quota (`storage.quota`).
@@ -27,6 +31,16 @@ package struct APIOptions: Sendable {
     package var eventQueueBytes = 64 << 20
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = NodeConfiguration().limits.maxResponseBytes
+    /// Longest response that cannot be sent in parts. This limit and the next four follow from `limits.memory`.
+    package var maxBuiltResponseBytes = 256 << 20
+    /// The largest ``ProposalWindow`` of an event loop.
+    package var maxProposalWindowBytes = 32 << 20
+    /// While more bytes wait for the database, only the assured writes of each client are proposed.
+    package var maxBacklogBytes = 32 << 20
+    /// The memory of an event loop's watchers.
+    package var maxWatcherBytes = Int.max
+    /// The memory of an event loop's calls that wait for locks and elections.
+    package var maxLockWaiterBytes = 256 << 20
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
     /// Requests are rejected while more than this many committed entries wait to be applied. The limit is high because

@@ -37,6 +37,12 @@ package final class APIServer: Sendable {
         peers: @escaping @Sendable () -> [PeerCounters], agreement: PluginAgreement, logger: Logger,
         fatal: @escaping FatalHandler
     ) throws {
+        let throttling = ThrottlingReport(logger)
+        var options = options
+        options.otherMetrics = { [others = options.otherMetrics] out in
+            throttling.write(to: &out)
+            others(&out)
+        }
         self.node = node
         self.options = options
         self.policy = policy
@@ -62,7 +68,8 @@ package final class APIServer: Sendable {
         let rejections = ConnectionRefusals(logger)
         var configuration = configuration
         configuration.connectionRefused = { rejections.note($0) }
-        rpc = try RPCServer(group: group, configuration: configuration) { loop in
+        configuration.throttled = { throttling.note($0) }
+        rpc = try RPCServer(group: group, configuration: configuration) { [options] loop in
             do {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),

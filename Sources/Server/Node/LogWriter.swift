@@ -101,7 +101,9 @@ final class LogWriter: Sendable {
         let start = Instant.now
         var recordedAt = start
         wal.withLock { box in
+            let held = HeldSegments(in: box.wal.directory)
             do { try box.wal.release(release) { recordedAt = Instant.now } } catch { fatal("\(error)") }
+            _ = consume held
         }
         let end = Instant.now
         let durations = status.maintenance

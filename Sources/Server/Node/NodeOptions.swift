@@ -40,6 +40,7 @@ package struct NodeOptions: Sendable {
     package var slowDiskTime = NodeConfiguration().log.slowDisk
     /// Applying a batch for longer than this is reported; `.never` turns that off (`log.slow-apply`).
     package var slowApplyTime = NodeConfiguration().log.slowApply
+    package var memory = MemoryBudget(bytes: NodeConfiguration().limits.memoryBytes)
     package var maxEntryBytes = 16 << 20
     /// How long a session that makes no requests lasts (etcd's `auth-token-ttl`).
     package var tokenLifetime = Duration.seconds(NodeConfiguration().auth.tokenSeconds)

@@ -45,6 +45,7 @@ struct ReplicaParts {
 final class ReplicaDriver {
     private let replica: Replica
     private let parts: ReplicaParts
+    private let heartbeats: HeartbeatRepeater
     /// Kept between turns to reuse its memory.
     private var inputs: [ReplicaInput] = []
     /// Responses of this turn, by event loop.
@@ -63,6 +64,11 @@ final class ReplicaDriver {
         self.replica = replica
         self.parts = parts
         responses = Array(repeating: [], count: parts.sinks.count)
+        heartbeats = HeartbeatRepeater(interval: replica.configuration.tickInterval)
+        replica.machine.store.onProgress = { [heartbeats, weak peers = parts.peers] in
+            let due = heartbeats.due(now: .now)
+            if !due.isEmpty { peers?.send(due) }
+        }
     }
 
     /// When the next turn is due if nothing arrives.
@@ -151,7 +157,11 @@ final class ReplicaDriver {
         for warning in effects.warnings { parts.report(.note(.warning, warning)) }
         if effects.isAdviceChanged { parts.status.advice.withLock { $0 = replica.advice } }
         for event in effects.logEvents { report(event) }
-        if !effects.messages.isEmpty { parts.peers.send(effects.messages) }
+        if effects.softState != nil || effects.peers != nil { heartbeats.forget() }
+        if !effects.messages.isEmpty {
+            parts.peers.send(effects.messages)
+            heartbeats.sent(effects.messages, now: now)
+        }
         let writesHere = effects.persist != nil && mayWaitForDisk
         if !writesHere, let batch = effects.persist {
             parts.log.persist(batch, then: hasPeers ? parts.loops.peers : parts.loops.clients)

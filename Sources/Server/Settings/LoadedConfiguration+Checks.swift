@@ -19,6 +19,7 @@ extension LoadedConfiguration {
         try checkTiming()
         try resolveCompaction()
         try checkSizes()
+        try checkWeights()
         try checkOutputs()
         try checkTLS()
     }
@@ -205,6 +206,19 @@ extension LoadedConfiguration {
         }
         if let quota = configuration.storage.quotaBytes, quota > 8 << 30 {
             warnings.append("storage.quota is \(SettingText.text(size: quota)), more than the recommended 8GiB")
+        }
+    }
+
+    private func checkWeights() throws(ConfigurationError) {
+        let fairness = configuration.fairness
+        let lists = [
+            ("user", fairness.userWeights), ("role", fairness.roleWeights), ("prefix", fairness.prefixWeights),
+        ]
+        for (kind, elements) in lists {
+            guard let wrong = elements.first(where: { NodeConfiguration.Fairness.weight($0) == nil }) else { continue }
+            throw failure(
+                "fairness.\(kind)-weights",
+                "expected \(kind.uppercased())=WEIGHT with a weight from 0.01 to 100, found \"\(wrong)\"")
         }
     }
 

@@ -29,6 +29,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var watch = Watch()
     package var auth = Auth()
     package var limits = Limits()
+    package var fairness = Fairness()
     package var transport = Transport()
     package var keepalive = KeepaliveLimits()
     package var log = Log()
@@ -214,6 +215,9 @@ package struct NodeConfiguration: Equatable, Sendable {
     package struct Limits: Equatable, Sendable {
         package var maxRequestBytes = MessageLimits.requestBytes
         package var maxTransactionOperations = 128
+        package var maxTransactionSteps = 500_000
+        /// Zero means the limit of the cgroup, or else the memory of the machine.
+        package var memoryBytes = 0
         package var maxResponseBytes = Int(Int32.max)
         package var rangeChunkKeys = MVCCConfiguration().rangeChunkKeys
         package var replicaMailbox = 16_384
@@ -221,6 +225,28 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var eventBusQueue = 8_192
         /// Zero means the limit of open files minus 150.
         package var connections = 0
+    }
+
+    /// The weights of clients and keys. Each element has the form `NAME=WEIGHT`.
+    package struct Fairness: Equatable, Sendable {
+        package var userWeights: [String] = []
+        package var roleWeights: [String] = []
+        package var prefixWeights: [String] = []
+
+        static let weightRange = 0.01...100.0
+
+        /// Nil if the element is malformed, or its weight is out of range.
+        static func weight(_ element: String) -> (name: String, weight: Double)? {
+            guard let separator = element.lastIndex(of: "="), separator != element.startIndex,
+                let weight = Double(element[separator...].dropFirst()), weightRange.contains(weight)
+            else { return nil }
+            return (String(element[..<separator]), weight)
+        }
+
+        /// One of the lists, by name. Loading has checked them.
+        package static func weights(_ elements: [String]) -> [String: Double] {
+            Dictionary(elements.compactMap(weight)) { _, last in last }
+        }
     }
 
     /// HTTP/2 and sockets.

@@ -17,10 +17,22 @@ extension Setting {
             Maximum number of compares, and of operations in one branch, of a transaction. A transaction is applied in \
             one step.
             """),
+        .integer(
+            "limits.max-txn-steps", \.limits.maxTransactionSteps, in: 1...1_000_000_000, unit: "steps",
+            """
+            Work that a transaction which writes may cause on every member. Comparing a key is one step, returning one about \
+            17, and so is each KiB. The default takes about 10 ms. Deleting keys does not count.
+            """),
+        .size(
+            "limits.memory", \.limits.memoryBytes, in: 0...(16 << 40),
+            """
+            Memory of the member, from which it sizes all queues and buffers. 0 means the limit of its cgroup, or else \
+            the memory of the machine. Less than 64MiB counts as 64MiB.
+            """),
         .size(
             "limits.max-response-bytes", \.limits.maxResponseBytes, in: (1 << 20)...Int(Int32.max),
             """
-            Largest response. The default is gRPC's maximum. Ranges without a limit are built in memory.
+            Largest response. The default is gRPC's maximum. A large range is sent in parts, so it needs little memory.
             """),
         .integer(
             "limits.range-chunk-keys", \.limits.rangeChunkKeys, in: 16...1_000_000, unit: "keys",
@@ -52,6 +64,26 @@ extension Setting {
             """),
     ]
 
+    static let fairness: [Setting] = [
+        .strings(
+            "fairness.user-weights", \.fairness.userWeights,
+            """
+            Weights of users or of names in certificates, from 0.01 to 100, such as ["kube-apiserver=8"]. All others have \
+            the weight 1.
+            """),
+        .strings(
+            "fairness.role-weights", \.fairness.roleWeights,
+            """
+            Weights of the users who have a role, such as ["batch=0.25"]. The highest one counts, unless the user has its own.
+            """),
+        .strings(
+            "fairness.prefix-weights", \.fairness.prefixWeights,
+            """
+            Weights of requests by their keys, such as ["/registry/leases/=4", "/registry/events/=0.25"]. The longest \
+            prefix counts. It multiplies the weight of the client.
+            """),
+    ]
+
     static let transport: [Setting] = [
         .integer(
             "transport.event-loops", \.transport.eventLoops, in: 0...64, unit: "threads",
@@ -69,7 +101,7 @@ extension Setting {
             "transport.stream-window", \.transport.connection.streamWindowBytes, in: 65_535...(1 << 30),
             """
             HTTP/2 flow control window of one call: the request bytes that a client may send before the node reads \
-            them.
+            them. It grows for a larger request once there is memory for that, so a high value weakens limits.memory.
             """),
         .size(
             "transport.connection-window", \.transport.connection.connectionWindowBytes, in: 65_535...(1 << 30),

@@ -30,6 +30,7 @@ extension Setting {
             name: "auth", summary: "Logins of the users that \"etcdctl user add\" creates, once authentication is on.",
             settings: auth),
         Section(name: "limits", summary: "Bounds of requests and of the node's queues.", settings: limits),
+        Section(name: "fairness", summary: "The shares of clients while the member is overloaded.", settings: fairness),
         Section(name: "transport", summary: "HTTP/2 and sockets: what one connection may cost.", settings: transport),
         Section(name: "keepalive", summary: "Liveness probes on client connections.", settings: keepalive),
         Section(name: "log", summary: "Log level, format and outputs.", settings: log),

@@ -6,8 +6,8 @@ package struct ConnectionLimits: Equatable, Sendable {
     /// Open streams per connection. etcd allows 2^32−1. This is far more than a client library opens, and still limits
     /// what one connection can cost.
     package var maxConcurrentStreams = 65_536
-    /// Receive window of each stream in bytes.
-    package var streamWindowBytes = 1 << 20
+    /// Receive window of each stream in bytes. It grows to the size of a larger request once there is memory for that.
+    package var streamWindowBytes = 64 << 10
     /// Receive window of each connection in bytes.
     package var connectionWindowBytes = 4 << 20
     /// Response bytes that a connection's client has not read.

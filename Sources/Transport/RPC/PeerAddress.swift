@@ -22,6 +22,9 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
         return host == "::1" || Self.withoutMapping(host).hasPrefix("127.")
     }
 
+    /// The address without its port. All clients of Unix sockets have the same one.
+    var host: String { isAdminSocket ? description : socketAddress?.ipAddress.map(Self.withoutMapping) ?? "unix" }
+
     /// A listener on all addresses sees IPv4 clients as `::ffff:192.0.2.1`.
     private static func withoutMapping(_ host: String) -> String {
         let prefix = "::ffff:"

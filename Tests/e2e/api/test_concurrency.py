@@ -247,8 +247,8 @@ def test_a_place_whose_response_is_rejected_is_given_up(server, client, leases):
     client.put(b"unread", bytes(1_400_000))
     name = b"n" * 5000
     with h2raw.Connection(server.address, initial_window=0) as silent:
-        # Ranges would wait until their client has read earlier ones.
-        read = METHODS["KV.Txn"].request(success=[range_op(b"unread")])
+        # Without the put, these would wait until their client has read earlier ones.
+        read = METHODS["KV.Txn"].request(success=[range_op(b"unread"), put_op(b"unread/too")])
         for _ in range(60):
             stream = silent.open("/etcdserverpb.KV/Txn")
             silent.data(stream, h2raw.message(read.SerializeToString()), end=True)
@@ -260,7 +260,7 @@ def test_a_place_whose_response_is_rejected_is_given_up(server, client, leases):
         assert ("grpc-status", "8") in [(n.decode(), v.decode()) for fields in state["headers"] for n, v in fields]
         eventually(lambda: names(client, name) == [])
     lock(client, name, leases[1], timeout=5)
-    client.delete(b"unread")
+    client.delete(b"unread", b"unreae")
 
 
 @pytest.mark.moonraft

@@ -58,7 +58,7 @@ class Cluster:
         self.kubectl("wait", "--for=condition=Ready", f"node/{self.node.name}", "--timeout=120s")
         # There is no kube-proxy, but pods expect the API server at its Service's address.
         address = self.get("service", "kubernetes")["spec"]["clusterIP"]
-        self.node.run("ip", "address", "add", f"{address}/32", "dev", "lo")
+        self.node.run("ip", "address", "replace", f"{address}/32", "dev", "lo")
         self.node.start_daemon("api-service", sys.executable, SUPPORT / "forwarder.py", address, "443", self.node.address, "6443")
         wait_until("the controller manager works", lambda: self.get("serviceaccount", "default"))
 

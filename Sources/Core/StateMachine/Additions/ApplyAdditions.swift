@@ -25,7 +25,8 @@ extension StateMachine {
         defer { openAdditions = nil }
         try check(additions.leases, plan.added, command, requester)
         var result = try applyIfRequirementsHold(command, plan, requester, now)
-        guard result.error == nil else { return result }
+        // The other errors of a result depend on the member, and concern only the response.
+        guard result.error != .requirementNotMet else { return result }
         if let step = additions.timer {
             timers.take(step)
             result.scriptEffects.append(.timerAdvanced)

@@ -37,7 +37,9 @@ struct WritePlan {
             var rest = branches[...]
             add(request, &rest, at: "")
         case .leaseRevoke:
-            own = (machine.lessor.lease(try NumberFields(body)[1])?.sortedKeys ?? []).map { ("", .delete($0, [])) }
+            own =
+                (machine.lessor.lease(try NumberFields(body)[1])?.sortedKeys(noting: machine.store.noteProgress) ?? [])
+                .map { ("", .delete($0, [])) }
         default: break
         }
         guard let writes = additions?.writes, !writes.isEmpty else { return }

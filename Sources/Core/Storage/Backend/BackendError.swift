@@ -1,3 +1,4 @@
+import Glibc
 import MoonraftDisk
 import MoonraftKVCodec
 
@@ -61,7 +62,8 @@ extension BackendError: CustomStringConvertible {
         case .disk(let error):
             return "backend: \(error)"
         case .failed(let operation, let path, let code, let text):
-            return "backend: cannot \(operation) \"\(path)\": \(text) (\(code))"
+            let hint = code == ENOMEM ? "; if the address space is limited (ulimit -v), lower storage.map-size" : ""
+            return "backend: cannot \(operation) \"\(path)\": \(text) (\(code))\(hint)"
         case .poisoned(let text):
             return "backend: unusable after an earlier failure: \(text)"
         }

@@ -1,4 +1,5 @@
 import MoonraftKVCodec
+import MoonraftRPC
 import MoonraftStateMachine
 
 /// What one call of a hook has done besides returning. The host functions fill it, and it is cleared before the next call.
@@ -10,6 +11,8 @@ package struct HookNotes {
     /// From `req:warn`, `req:annotate` and `req:require`.
     package var warnings: [String] = []
     package var annotations: [(name: String, value: String)] = []
+    /// From `req:set_class`.
+    var requestClass: RequestClass?
     var requirements: [HookRequirement] = []
     /// The writes that the hook has added.
     var added: [PluginOp] = []
@@ -48,6 +51,7 @@ package struct HookNotes {
         if !annotations.isEmpty { annotations.removeAll() }
         if !requirements.isEmpty { requirements.removeAll() }
         if !added.isEmpty { added.removeAll() }
+        if requestClass != nil { requestClass = nil }
         if refusal != nil { refusal = nil }
     }
 }

@@ -23,7 +23,7 @@ package enum HostFunction: Int32, CaseIterable {
     case sinkOpen, sinkWrite, sinkProblem, sinkRecords, recordsWrite, sinkChanges
     case secretEquals, secretLength, secretVerifyBcrypt, secretVerifySHA256, secretSHA256
     case filePath, fileRead
-    case requestWarn, requestAnnotate, requestRequire
+    case requestWarn, requestAnnotate, requestSetClass, requestRequire
     case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit, opSetTTL
     case opPut, opDelete, opRequire, opWillRun, opDeleted, opPrevious
     case credentialMetadata
@@ -59,7 +59,8 @@ package enum HostFunction: Int32, CaseIterable {
             .storeGet, .metricFromRecords, .kvPut, .kvDelete, .stateGet, .jwtKeys, .jwtVerify, .bcryptVerify, .sinkOpen,
             .sinkWrite, .sinkProblem, .sinkRecords, .recordsWrite, .sinkChanges, .secretEquals, .secretLength,
             .secretVerifyBcrypt, .secretVerifySHA256, .secretSHA256, .filePath, .fileRead, .requestWarn,
-            .requestAnnotate, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit,
+            .requestAnnotate, .requestSetClass, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd,
+            .opSetLimit,
             .opSetTTL, .opPut, .opDelete, .opRequire, .credentialMetadata, .recordDecisions, .recordJSON, .recordCount,
             .test, .testCall:
             .none
@@ -391,6 +392,10 @@ extension HostFunction {
             Definition(
                 ":req", "annotate", [.authz, .admitMutate, .admitValidate],
                 [.init("name", "string"), .init("value", "string|number|boolean")], "Adds to the audit record.")
+        case .requestSetClass:
+            Definition(
+                ":req", "set_class", [.admitMutate], [.init("class", "\"high\"|\"normal\"|\"low\"")],
+                "Chooses the share that the request gets while the member is overloaded.")
         case .requestRequire:
             Definition(
                 ":req", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],

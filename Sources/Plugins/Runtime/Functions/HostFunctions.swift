@@ -122,6 +122,7 @@ final class HostFunctions {
         case .recordJSON: try records.json(call)
         case .recordCount: try records.count(call)
         case .requestWarn: try RequestFunctions.warn(call, context)
+        case .requestSetClass: try RequestFunctions.setClass(call, context)
         case .requestAnnotate: try RequestFunctions.annotate(call, context)
         case .requestRequire, .opRequire: try RequirementFunctions.require(function, call, context)
         case .kvPut, .kvDelete, .opPut, .opDelete: try WriteFunctions.add(function, call, context)

@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftRPC
 import MoonraftText
 
 /// The methods of requests and their operations.
@@ -10,7 +11,19 @@ enum RequestFunctions {
 
     static func annotate(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let name = try call.string(1, "name").cut(to: 256)
-        let value = context.scope.withoutValues(try call.label(2, "value")).cut(to: 256)
+        try annotate(name, context.scope.withoutValues(try call.label(2, "value")).cut(to: 256), context)
+    }
+
+    static func setClass(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        let name = try call.string(1, "class")
+        guard let chosen = RequestClass.ofPlugins.first(where: { $0.name == name }) else {
+            throw HostError("the class must be \"high\", \"normal\" or \"low\"")
+        }
+        try annotate("class", name, context)
+        context.scope.notes.requestClass = chosen
+    }
+
+    private static func annotate(_ name: String, _ value: String, _ context: VMContext) throws(HostError) {
         // Names are the keys of an object in audit records, so they must be unique.
         if let same = context.scope.notes.annotations.firstIndex(where: { $0.name == name }) {
             context.scope.notes.annotations[same].value = value

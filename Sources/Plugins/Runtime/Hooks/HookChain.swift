@@ -485,7 +485,8 @@ package final class HookChain {
         var detail: DecisionRecord.Detail?
         if !text.isEmpty || !scope.notes.annotations.isEmpty {
             detail = DecisionRecord.Detail(
-                text: text, annotations: scope.notes.annotations, traceback: exchange(&traceback, with: []))
+                text: text, annotations: scope.notes.annotations, traceback: exchange(&traceback, with: []),
+                requestClass: plugin.mode == .enforce ? scope.notes.requestClass : nil)
         }
         records.append(
             DecisionRecord(

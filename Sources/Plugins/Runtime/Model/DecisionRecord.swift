@@ -1,3 +1,5 @@
+import MoonraftRPC
+
 /// Names a binding in records: its id and its package's version.
 package struct PluginLabel: Sendable {
     package let id: String
@@ -31,7 +33,8 @@ package struct DecisionRecord: Sendable {
         package let annotations: [(name: String, value: String)]
         /// Of a failure: the calls in Lua that have led to it, innermost first.
         package var traceback: [String] = []
-
+        /// The class that an enforced plugin has given the request.
+        package var requestClass: RequestClass?
     }
 
     package let plugin: PluginLabel

@@ -174,8 +174,16 @@ final class AccessControl {
         return found
     }
 
+    /// Finds the user, and charges the call to it.
+    ///
     /// - Returns: nil if a plugin must read the store first.
     private func find(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool = false) -> Result<SignedInUser, RPCStatus>? {
+        let found = lookUp(call, isCurrent: isCurrent, usesKeys: usesKeys)
+        if case .success(let user) = found { call.identify(user: user.nameText, roles: user.roleNames) }
+        return found
+    }
+
+    private func lookUp(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool) -> Result<SignedInUser, RPCStatus>? {
         guard let token = Self.token(call) else { return certified(call) }
         let now = Instant(call.loop.now)
         if let known = byToken[token], known.until > now { return .success(known.user) }

@@ -7,6 +7,7 @@ import MoonraftStateMachine
 /// loop.
 final class SignedInUser {
     let name: AuthName
+    let nameText: String
     let roles: [AuthName]
     let roleNames: [String]
     let permissions: UserPermissions
@@ -21,6 +22,7 @@ final class SignedInUser {
     init?(_ name: AuthName, _ auth: AuthState) {
         guard let user = auth.users[name], let permissions = auth.permissions(of: name) else { return nil }
         self.name = name
+        nameText = name.text
         self.permissions = permissions
         roles = user.roles
         roleNames = user.roles.map(\.text)

@@ -21,7 +21,7 @@ extension Admission {
         case .script: evaluation?.runScript() ?? .allow
         case .conflicts: evaluation?.hasAdditions == true ? checkConflicts(message) : .allow
         case .retry: .wait(for: .turn)
-        case .admitMutate: evaluation?.mutate(message) ?? .allow
+        case .admitMutate: mutate(message)
         case .chosenLeases: checkChosenLeases()
         case .admitValidate: evaluation?.validate(message) ?? .allow
         case .audit: recordDecision()
@@ -120,7 +120,10 @@ extension Admission {
         case .failure(let status): return .deny(status)
         case nil: return .wait(for: .readIndex)
         }
-        if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
+        if !caller.user.isEmpty, request.user == nil, !isForced {
+            call.trustConnection()
+            call.identify(user: caller.user, roles: caller.roles)
+        }
         do {
             var decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
             if isForced, decoded.rpc == .leaseRevoke { decoded = .expiry(of: decoded.lease) }
@@ -142,6 +145,13 @@ extension Admission {
         if isForced, let attempts, NIODeadline.now() >= attempts.deadline { return .deny(.scriptsTooSlow) }
         evaluation.begin(leases, hasReadIndex: isCurrent, attempts)
         return .allow
+    }
+
+    private func mutate(_ message: UnsafeRawBufferPointer) -> Decision {
+        guard let evaluation else { return .allow }
+        let decision = evaluation.mutate(message)
+        if decision.isAllowed, let chosen = evaluation.requestClass { call.requestClass = chosen }
+        return decision
     }
 
     /// Roles are checked at apply, but an `authz` hook has decided before the scripts chose their leases.

@@ -71,12 +71,14 @@ final class Admission {
     private func suspend(
         for dependency: Decision.Dependency, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion
     ) {
-        context.hold(message, while: { wait(for: dependency, then: $0) }) { [self] failure, message in
+        context.hold(message) { resume in
+            wait(for: dependency) { [call] failure in call.schedule { resume(failure) } }
+        } then: { [self] failure, message in
             path.gate?.refreshIfReloaded()
             let action = state.resumed(
-                failure: failure, isAbandoned: client == nil && !call.isOpen,
+                failure: failure, isAbandoned: client == nil && !call.isWanted(),
                 pluginsWereReplaced: evaluation?.isOutdated == true)
-            call.chargingTime { perform(action, message, completion) }
+            perform(action, message, completion)
         }
     }
 

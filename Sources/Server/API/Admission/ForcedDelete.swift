@@ -44,6 +44,7 @@ final class ForcedDelete {
 
     private func admit() {
         let client = OriginalClient(.withoutClient(method.id, on: path.context.loop), as: .member)
+        client.call.requestClass = .critical
         var request = Request(client.call, path)
         // No client waits for a write that was acknowledged before, and apply checks what the scripts read.
         request.hasReadIndex = true

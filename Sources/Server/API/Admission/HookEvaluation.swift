@@ -143,6 +143,9 @@ final class HookEvaluation {
         return rewrite(message).map(Decision.deny) ?? decision
     }
 
+    /// The class that the last plugin has chosen, if any has.
+    var requestClass: RequestClass? { chain.records.last { $0.detail?.requestClass != nil }?.detail?.requestClass }
+
     /// Writes the client's operations as they are now into ``changedMessage``, and checks that again.
     private func rewrite(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
         if script != nil { return nil }

@@ -23,13 +23,14 @@ extension RequestPath {
             if let rejection { return request.reject(rejection) }
             do { try serve(request, message) } catch { reject(request, RPCStatus(error), message) }
         }
-        return .unary { [self] call, message in
+        let begin: UnaryHandler = { [self] call, message in
             let method = Self.method(of: call)
             let mayBeCostly = message.count > DecodingCost.alwaysLowBytes && requiresLogin
             let cost = mayBeCostly ? DecodingCost(message, of: method) : .low
             Admission(Request(call, self), method, method.pluginKind == nil ? .unaryWithoutHooks : .unary, cost: cost)
                 .run(message, then: completion)
         }
+        return .unary { [self] call, message in whenScheduled(call, Self.method(of: call), message, begin) }
     }
 
     /// A unary method that only administrators may call. It is audited, although no hook evaluates it.

@@ -23,7 +23,7 @@ extension RequestPath {
             then(.failure(trail?.shown(status, on: client.call) ?? status))
             trail?.completed(status)
         }
-        let waiter = PendingQuery(loopIndex: context.loop.index) { response in
+        func responded(_ response: ReplicaResponse) {
             switch response {
             case .applied(let result, let index, let term):
                 if trail?.retriesConflict(result, index: index, term: term, client.call) == true { return }
@@ -40,8 +40,9 @@ extension RequestPath {
             Command.encode(kind: kind, origin: origin, body: $0, caller: user?.caller, activation: activation)
         }
         func offer() {
-            if let error = context.offer(trail?.entry(for: command) ?? command, waiter) {
-                reject(RPCStatus(error))
+            let entry = trail?.entry(for: command) ?? command
+            context.ask(about: entry, for: client.call, rejected: reject, responded) { [context] in
+                context.offer(entry, $0)
             }
         }
         // Commands without a cost, such as an unlock, are allowed even if there is no space.

@@ -122,6 +122,8 @@ final class ObserveCall: CallHandler, RangeFollower {
         }
     }
 
+    var payer: Client { call.flow.client }
+
     /// The range, its bounds with their copies in the index, and the leader's key.
     var heldBytes: Int { 512 + 2 * heldKeyBytes }
 

@@ -13,6 +13,8 @@ import NIOCore
 protocol RangeFollower: AnyObject {
     /// The bytes that it holds while it waits, mostly names.
     var heldBytes: Int { get }
+    /// The client to which that memory is charged.
+    var payer: Client { get }
     /// Called for each event on a followed key. The follower must copy what it needs later.
     func changed(_ batch: EventBatch, _ event: EventRecord)
     /// Called after events were lost. The store has the current state.
@@ -27,23 +29,25 @@ final class RangeFollowers {
     private let index = WatcherIndex<Place>(seed: UInt64.random(in: .min ... .max))
     private var places: [ObjectIdentifier: Place] = [:]
     private var subscriber: EventSubscriber?
-    private var heldBytes = 0
-    /// The maximum number of bytes that all followers of a loop may hold. Further followers are rejected.
-    private static let maxHeldBytes = 256 << 20
-
+    private var memory: MemoryShares
     /// A follower and its entry in the index.
     private final class Place {
         let follower: any RangeFollower
         let heldBytes: Int
+        let client: Client
         var token: WatcherToken?
 
         init(_ follower: any RangeFollower) {
             self.follower = follower
             heldBytes = follower.heldBytes
+            client = follower.payer
         }
     }
 
-    init(_ context: LoopContext) { self.context = context }
+    init(_ context: LoopContext) {
+        self.context = context
+        memory = MemoryShares(limit: context.options.maxLockWaiterBytes)
+    }
 
     /// Subscribes to the event bus. Events are queued only while there are followers.
     func subscribe() {
@@ -64,10 +68,10 @@ final class RangeFollowers {
     func add(_ follower: any RangeFollower, key: [UInt8], rangeEnd: [UInt8]) -> RPCStatus? {
         remove(follower)
         let place = Place(follower)
-        guard heldBytes + place.heldBytes <= Self.maxHeldBytes else {
+        guard memory.hasRoom(for: place.client) else {
             return RPCStatus(.resourceExhausted, "moonraft: too many calls wait for keys")
         }
-        heldBytes += place.heldBytes
+        memory.add(place.heldBytes, for: place.client)
         if places.isEmpty { _ = subscriber?.activate() }
         place.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { index.add(key: key, rangeEnd: $0, place) }
@@ -80,7 +84,7 @@ final class RangeFollowers {
 
     func remove(_ follower: any RangeFollower) {
         guard let place = places.removeValue(forKey: ObjectIdentifier(follower)) else { return }
-        heldBytes -= place.heldBytes
+        memory.add(-place.heldBytes, for: place.client)
         if let token = place.token { index.remove(token) }
         place.token = nil
         if places.isEmpty { subscriber?.deactivate() }

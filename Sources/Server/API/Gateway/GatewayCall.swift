@@ -20,6 +20,8 @@ final class GatewayCall: CallTransport {
     private let begin: (GatewayCall) -> ServerCall?
     /// The response of a unary call, until the call ends.
     private var response: [UInt8] = []
+    /// Set once a response arrives in parts.
+    private var parts: PartialJSON?
     private var call: ServerCall?
     private var hasBegun = false
     private var hasSent = false
@@ -133,8 +135,8 @@ final class GatewayCall: CallTransport {
 
     var isWritable: Bool {
         switch transport {
-        // Flow control does not apply to the only response of a unary call.
-        case .http(let responder): !route.isStream || responder.isWritable
+        // Flow control does not apply to a response that is sent as a whole.
+        case .http(let responder): !(route.isStream || hasSent) || responder.isWritable
         case .webSocket(let webSocket): !route.isStream || webSocket.isWritable
         }
     }
@@ -144,6 +146,22 @@ final class GatewayCall: CallTransport {
         do {
             let json = try route.json(ofResponse: message)
             if route.isStream { send(line: Array(#"{"result":"#.utf8) + json + "}".utf8) } else { response = json }
+        } catch {
+            end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
+        }
+    }
+
+    var takesParts: Bool { if case .http = transport { true } else { false } }
+
+    func send(part: UnsafeRawBufferPointer) {
+        guard !hasEnded, case .http(let responder) = transport else { return }
+        if !hasSent {
+            responder.begin(200, headers: Self.responseHeaders)
+            parts = PartialJSON(route.method == .txn ? .txn : .range)
+            hasSent = true
+        }
+        do {
+            responder.write(try parts?.convert(part) ?? [])
         } catch {
             end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
         }
@@ -175,7 +193,8 @@ final class GatewayCall: CallTransport {
             responder.onDrain = nil
             responder.onWritable = nil
             if hasSent {
-                if let error { send(line: error) }
+                // After an error, a response in parts stays incomplete, so no client can take it for a result.
+                if let error { send(line: error) } else if let end = parts?.finish() { responder.write(end) }
                 return responder.end()
             }
             var headers = status.code == .ok && !route.isStream ? Self.responseHeaders : Self.jsonHeaders

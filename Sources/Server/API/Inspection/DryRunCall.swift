@@ -29,9 +29,7 @@ final class DryRunCall {
     static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (method, write) = try Self.write(in: message)
         // As for a real write, the size is checked before anything decodes the operations.
-        if method == .txn, RequestCheck.hasTooManyOperations(write, maxOps: request.context.options.maxTxnOps) {
-            throw ApplyError.tooManyOperations
-        }
+        if method == .txn, let error = request.context.sizeError(ofTxn: write) { throw error }
         if let error = request.context.validationError(method, write) { throw error }
         request.admit(method, write, checks: [.current]) { request, write in
             var request = request
@@ -87,11 +85,9 @@ final class DryRunCall {
     }
 
     private func ask(about entry: [UInt8]) {
-        guard context.heldBytes + entry.count <= LoopContext.maxHeldBytes else {
-            return request.reject(.tooManyRequests)
-        }
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
-            context.heldBytes -= entry.count
+        context.ask(about: entry, for: request.call) { [self] status in
+            status.reason == .tooCostly ? finish(status) : request.reject(status)
+        } _: { [self] response in
             switch response {
             case .dryRun(let result?): checked(result)
             case .dryRun(nil):
@@ -99,9 +95,9 @@ final class DryRunCall {
             case .rejected(let error): request.reject(RPCStatus(error))
             default: request.reject(.unexpected(response))
             }
+        } send: { [context] query in
+            context.node.dryRun(entry, query) ? nil : .tooManyRequests
         }
-        guard context.node.dryRun(entry, query) else { return request.reject(.tooManyRequests) }
-        context.heldBytes += entry.count
     }
 
     private func entry(_ message: UnsafeRawBufferPointer) -> [UInt8] {

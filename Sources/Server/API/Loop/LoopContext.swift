@@ -19,6 +19,7 @@ final class LoopContext {
     let observer: RequestObserver
     let sharedCounters: SharedCounters
     let turns: LoopTurns
+    let proposals: ProposalWindow
     /// Bytes of writes that wait for their result (``PendingWrite``).
     var waitingWriteBytes = 0
     /// Bytes of the messages whose requests wait for their admission or for space.
@@ -40,6 +41,7 @@ final class LoopContext {
         self.observer = observer
         self.sharedCounters = sharedCounters
         turns = LoopTurns(loop.eventLoop, node: node)
+        proposals = ProposalWindow(node, loop, options)
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
 
@@ -99,6 +101,32 @@ final class LoopContext {
             return .tooManyRequests
         }
         return node.propose(entry, waiter: waiter, turns) ? nil : .tooManyRequests
+    }
+
+    /// Gives the replica a client's entry, as soon as the window has room for it.
+    ///
+    /// - Parameters:
+    ///   - rejected: called instead of `responded` if the replica does not get the entry.
+    ///   - send: passes the entry on. It returns why it could not.
+    func ask(
+        about entry: [UInt8], for call: ServerCall, rejected: @escaping (RPCStatus) -> Void,
+        _ responded: @escaping (ReplicaResponse) -> Void, send: @escaping (PendingQuery) -> NodeError?
+    ) {
+        func admitted(_ outcome: ProposalWindow.Outcome) {
+            switch outcome {
+            case .failure(let status): rejected(status)
+            case .success(let slot):
+                let query = PendingQuery(loopIndex: loop.index) { [proposals] response in
+                    proposals.release(slot, after: response)
+                    responded(response)
+                }
+                guard let error = send(query) else { return }
+                proposals.release(slot)
+                rejected(RPCStatus(error))
+            }
+        }
+        if let outcome = proposals.admit(entry, for: call) { return admitted(outcome) }
+        proposals.wait(entry, for: call, then: admitted)
     }
 
     /// Proposes a command whose result has no content. `done` gets nil once it is applied, or why it has failed.
@@ -175,6 +203,15 @@ final class LoopContext {
             heldBytes -= kept.count
             kept.withUnsafeBytes { body(failure, $0) }
         }
+    }
+
+    /// Rejects a transaction with too many operations before anything decodes it.
+    func sizeError(ofTxn txn: UnsafeRawBufferPointer) -> RPCStatus? {
+        if RequestCheck.hasTooManyOperations(txn, maxOps: options.maxTxnOps) {
+            return RPCStatus(ApplyError.tooManyOperations)
+        }
+        let steps = RequestCheck.operationCount(txn) * OperationCost.writeSteps
+        return steps > options.allowedTxnSteps ? .tooManySteps(options.maxTxnSteps) : nil
     }
 
     /// The validation error of a request, which is the same for every user; nil if it is valid.

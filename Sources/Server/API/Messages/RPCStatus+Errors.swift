@@ -100,6 +100,7 @@ extension RPCStatus {
         case .compacted: self.init(ApplyError.compacted)
         case .futureRevision: self.init(ApplyError.futureRevision)
         case .sealed: self.init(ApplyError.importing)
+        case .sortTooLarge(let limit): self = .responseBeyondMemory(limit)
         case .corruptRecord(let revision):
             self.init(
                 .dataLoss, "moonraft: record at \(revision.main).\(revision.sub) is damaged", reason: .damagedRecord)
@@ -182,5 +183,23 @@ extension RPCStatus {
         case .otherHistory: self = .notServing("belongs to another history than its cluster")
         case .evicted: self = .notServing("no longer belongs to its cluster")
         }
+    }
+}
+
+extension RPCStatus {
+    static func tooManySteps(_ limit: Int) -> RPCStatus {
+        tooCostly(
+            "a transaction that writes may take \(limit) steps (limits.max-txn-steps); compare or read fewer keys in it"
+        )
+    }
+
+    static func responseBeyondMemory(_ limit: Int) -> RPCStatus {
+        tooCostly(
+            "its response would need more than \(limit) bytes of memory (limits.memory); ask for fewer keys at a time")
+    }
+
+    /// Not ResourceExhausted, because that tells clients to try again.
+    static func tooCostly(_ why: String) -> RPCStatus {
+        RPCStatus(.invalidArgument, "moonraft: the request is too costly: \(why)", reason: .tooCostly)
     }
 }

@@ -1,163 +1,200 @@
-// Queues long ranges for the range thread, and large ranges until their client has read earlier responses. So no range
-// is rejected only because many arrive at once.
+// Queues long reads for the range thread, and large ones until their client has read earlier responses. So no read is rejected
+// only because many arrive at once.
 
+import DequeModule
+import MoonraftBase
+import MoonraftMVCC
+import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import NIOCore
 
-/// The ranges of one event loop that are read on the range thread. Confined to that loop.
+/// The reads of one event loop that run on the range thread. Confined to that loop.
 ///
-/// Each connection has its own queue, and the queues take turns. If a client requests 2,000 listings at once, another
-/// client's listing waits for one of them, not for all. A queue pauses while its client has many responses to read. So
-/// for a slow client, the loop holds small requests instead of large responses.
+/// Each connection has its own queue, and the queues share the thread's time by fair queueing. If a client requests 2,000
+/// listings at once, another client's listing waits for one of them, not for all. A queue pauses while its client has many
+/// responses to read. So for a slow client, the loop holds small requests instead of large responses.
 final class LongReads {
-    private let context: LoopContext
-    private let rangeThread: RangeThread
-    private var lines: [ObjectIdentifier: ConnectionReadQueue] = [:]
-    /// The queues whose next read may start. Paused queues are not included.
-    private var ready = CircularBuffer<ConnectionReadQueue>()
-    private var underWay = 0
-    private var heldBytes = 0
+    /// A read that waits.
+    final class Ticket {
+        fileprivate let call: ServerCall
+        fileprivate let since: NIODeadline
+        fileprivate let line: Line
+        /// Nil once the read has begun or was abandoned.
+        fileprivate var start: (() -> Void)?
+        fileprivate let abandoned: () -> Void
+
+        fileprivate init(_ call: ServerCall, _ line: Line, abandoned: @escaping () -> Void) {
+            self.call = call
+            self.line = line
+            self.abandoned = abandoned
+            since = call.loop.now
+        }
+    }
+
+    /// The waiting reads of one connection and flow, oldest first.
+    fileprivate final class Line {
+        struct ID: Hashable {
+            let connection: ObjectIdentifier
+            let flow: Flow
+        }
+
+        let id: ID
+        var tickets: Deque<Ticket> = []
+        /// The tickets that are not abandoned.
+        var openCount = 0
+
+        init(_ id: ID) { self.id = id }
+
+        var first: Ticket? {
+            while let first = tickets.first, first.start == nil { tickets.removeFirst() }
+            return tickets.first
+        }
+    }
 
     /// Two, so that the thread can read one range while the result of the other is returned.
     private static let maxUnderWay = 2
-    /// The maximum number of bytes that the loop's waiting reads may hold. Further reads are rejected.
-    private static let maxHeldBytes = 64 << 20
+
+    let context: LoopContext
+    private let rangeThread: RangeThread
+    private var lines: [Line.ID: Line] = [:]
+    /// The jobs that may start. Paused lines are not included.
+    private let ready = WeightedQueue<() -> Void>()
+    private var underWay = 0
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
         self.context = context
         self.rangeThread = rangeThread
     }
 
-    /// Queues a range. The request is served when its turn comes.
-    func add(_ message: [UInt8], _ request: Request) {
-        guard let connection = request.call.connectionID else { return request.reject(.abandoned) }
-        let line = lines[connection] ?? ConnectionReadQueue(connection)
-        let read = WaitingRead(message, request, line, self)
-        guard heldBytes + read.heldBytes <= Self.maxHeldBytes else { return request.reject(.tooManyRequests) }
-        heldBytes += read.heldBytes
-        request.call.handler = read
-        line.reads.append(read)
-        if lines.updateValue(line, forKey: connection) == nil { ready.append(line) }
+    /// Runs `work` on the range thread when the call has its turn, and its client has room for a response.
+    ///
+    /// - Returns: what to ``abandon(_:)`` if the call closes first; nil if it is closed already. `then` gets an error in both
+    ///   cases.
+    func add<Value>(
+        _ call: ServerCall, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
+        then: @escaping (Result<Value, RPCStatus>) -> Void
+    ) -> Ticket? {
+        guard let connection = call.connectionID else {
+            then(.failure(.abandoned))
+            return nil
+        }
+        let id = Line.ID(connection: connection, flow: call.flow)
+        let line = lines[id] ?? Line(id)
+        let ticket = Ticket(call, line) { then(.failure(.abandoned)) }
+        ticket.start = { [self] in run(work, in: id.flow, then: then) }
+        line.tickets.append(ticket)
+        line.openCount += 1
+        if lines.updateValue(line, forKey: id) == nil { enqueue(line) }
+        return ticket
+    }
+
+    /// The same for the next part of a response. Its memory is already counted, so it does not wait for room.
+    func addPart<Value>(
+        _ call: ServerCall, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
+        then: @escaping (Result<Value, RPCStatus>) -> Void
+    ) {
+        let flow = call.flow
+        ready.add({ [self] in call.isOpen ? run(work, in: flow, then: then) : () }, to: flow)
+        startNext()
+    }
+
+    func abandon(_ ticket: Ticket) {
+        guard ticket.start.take() != nil else { return }
+        let line = ticket.line
+        ended(in: line)
+        // Abandoned reads are removed together once they are the majority.
+        if line.tickets.count > 2 * line.openCount { line.tickets.removeAll { $0.start == nil } }
+        ticket.abandoned()
+    }
+
+    private func enqueue(_ line: Line) {
+        ready.add({ [self] in startFirst(of: line) }, to: line.id.flow)
         startNext()
     }
 
     private func startNext() {
-        while underWay < Self.maxUnderWay, let line = ready.popFirst() {
-            guard let read = line.first else { continue }
-            guard read.call.hasRoom else {
-                read.call.whenRoom { [weak self] in
-                    self?.ready.append(line)
-                    self?.startNext()
-                }
-                continue
-            }
-            line.reads.removeFirst()
-            heldBytes -= read.heldBytes
-            read.call.handler = nil
-            forgetIfEmpty(line)
-            if line.first != nil { ready.append(line) }
-            start(read)
-        }
+        while underWay < Self.maxUnderWay, let (_, job) = ready.next() { job() }
     }
 
-    private func start(_ read: WaitingRead) {
+    private func startFirst(of line: Line) {
+        guard let ticket = line.first else { return }
+        guard ticket.call.hasRoom else { return ticket.call.whenRoom { [weak self] in self?.enqueue(line) } }
+        context.loop.noteDelay(of: line.id.flow, for: .reads, since: ticket.since)
+        let start = ticket.start.take()
+        ended(in: line)
+        start?()
+        if line.first != nil { ready.add({ [self] in startFirst(of: line) }, to: line.id.flow) }
+    }
+
+    /// Forgets an empty line. It may still be in `ready`. The next read of its connection creates a new one.
+    private func ended(in line: Line) {
+        line.openCount -= 1
+        if line.openCount == 0 { lines[line.id] = nil }
+    }
+
+    private func run<Value>(
+        _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value, in flow: Flow,
+        then: @escaping (Result<Value, RPCStatus>) -> Void
+    ) {
         underWay += 1
-        let begun = context.loop.now
-        let message = read.message
-        let inParts = read.call.takesParts
-        rangeThread.read(context) { [context] store, reader in
-            try RangeResponse(to: message, inParts: inParts, context, store, reader)
-        } then: { [self] outcome in
+        rangeThread.read(context) { store, reader in
+            let start = NIODeadline.now()
+            return (outcome: Result { try work(store, reader) }, took: NIODeadline.now() - start)
+        } then: { [self] timed in
+            if case .success(let done) = timed { ready.charge(flow, Int(done.took.nanoseconds)) }
+            then(timed.flatMap { $0.outcome.mapError { RPCStatus($0) } })
             underWay -= 1
-            func about(keys: Int64 = 0, responseBytes: Int = 0) -> SlowRequest {
-                var about = read.message.withUnsafeBytes {
-                    SlowRequest(range: $0, keys: keys, responseBytes: responseBytes)
-                }
-                about.steps.confirm = Duration(begun - read.call.arrivedAt)
+            startNext()
+        }
+    }
+}
+
+extension LongReads {
+    /// Serves a range or a read-only transaction.
+    func respond(to request: Request, _ method: Method, _ message: [UInt8]) {
+        let call = request.call
+        let queuedAt = context.loop.now
+        let inParts = call.takesParts
+        let waiting = WaitingRead(self)
+        call.handler = waiting
+        waiting.ticket = add(call) { [context] store, reader in
+            let begun = NIODeadline.now()
+            return (try RangeResponse(to: method, message, inParts: inParts, context, store, reader), begun)
+        } then: { [self] outcome in
+            waiting.ticket = nil
+            let response = try? outcome.get().0
+            let begun = (try? outcome.get().1) ?? queuedAt
+            var about: SlowRequest {
+                var about = message.withUnsafeBytes { method == .txn ? SlowRequest(txn: $0) : SlowRequest(range: $0) }
+                about.keys = response?.keyCount
+                about.responseBytes = response?.length ?? 0
+                about.steps.confirm = Duration(begun - call.arrivedAt)
                 about.steps.read = Duration(context.loop.now - begun)
                 return about
             }
             do {
-                let response = try outcome.get()
-                try read.message.withUnsafeBytes { try read.request.checkRead(.range, $0) }
-                read.request.respond(about: about(keys: response.result.count, responseBytes: response.length)) {
-                    guard let rest = response.rest else { return read.call.respond(response.start, hadRoom: true) }
-                    RangeResponseSender.send(response, rest, to: read.call, context, rangeThread)
-                }
+                let response = try outcome.get().0
+                try message.withUnsafeBytes { try request.checkRead(method, $0) }
+                if method == .txn { request.trail?.ran(succeeded: response.succeeded) }
+                request.respond(about: about) { RangeResponseSender.send(response, to: call, self) }
             } catch {
-                read.request.reject(RPCStatus(error), about: about())
+                request.reject(RPCStatus(error), about: about)
             }
-            startNext()
         }
-    }
-
-    /// Called when a call ends before its turn.
-    fileprivate func abandoned(_ read: WaitingRead) {
-        heldBytes -= read.heldBytes
-        read.line.abandonedOne()
-        forgetIfEmpty(read.line)
-        read.request.reject(.abandoned, about: read.message.withUnsafeBytes { SlowRequest(range: $0) })
-    }
-
-    /// Forgets an empty queue. It may still be in `ready`. The next read of its connection creates a new queue.
-    private func forgetIfEmpty(_ line: ConnectionReadQueue) {
-        if line.first == nil && lines[line.connection] === line { lines[line.connection] = nil }
     }
 }
 
-/// The waiting reads of one connection, oldest first.
-private final class ConnectionReadQueue {
-    let connection: ObjectIdentifier
-    var reads = CircularBuffer<WaitingRead>()
-    /// Reads in this queue whose calls have ended.
-    private var abandoned = 0
-
-    init(_ connection: ObjectIdentifier) { self.connection = connection }
-
-    /// The first read whose call is still open.
-    var first: WaitingRead? {
-        while let first = reads.first {
-            if !first.isAbandoned { return first }
-            reads.removeFirst()
-            abandoned -= 1
-        }
-        return nil
-    }
-
-    /// Counts an abandoned read. Abandoned reads are removed together once they are the majority.
-    func abandonedOne() {
-        abandoned += 1
-        guard abandoned > reads.count / 2 else { return }
-        reads.removeAll { $0.isAbandoned }
-        abandoned = 0
-    }
-}
-
-/// A range that waits. It is notified if its call ends before its turn.
+/// Notices that a call ends before its read has begun.
 private final class WaitingRead: CallHandler {
-    let message: [UInt8]
-    let request: Request
-    let line: ConnectionReadQueue
-    private(set) var isAbandoned = false
-    private unowned let owner: LongReads
+    var ticket: LongReads.Ticket?
+    private unowned let reads: LongReads
 
-    init(_ message: [UInt8], _ request: Request, _ line: ConnectionReadQueue, _ owner: LongReads) {
-        self.message = message
-        self.request = request
-        self.line = line
-        self.owner = owner
-    }
-
-    var call: ServerCall { request.call }
-
-    /// The request, and the approximate size of its call.
-    var heldBytes: Int { message.count + 1024 }
+    init(_ reads: LongReads) { self.reads = reads }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
 
     func closed(_ call: ServerCall) {
-        isAbandoned = true
-        owner.abandoned(self)
+        if let ticket = ticket.take() { reads.abandon(ticket) }
     }
 }

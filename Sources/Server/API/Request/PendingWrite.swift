@@ -18,6 +18,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     let requester: String?
     /// Set if the log was slow. The replica sets it before it responds, while the loop does not use it.
     private var late: SlowProposal?
+    private var slot: ProposalWindow.Slot?
 
     init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, requester: String?) {
         self.requester = requester
@@ -25,6 +26,29 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
         self.entry = entry
         self.showsRevision = showsRevision
         loopIndex = request.context.loop.index
+    }
+
+    /// Proposes the entry as soon as the window has room for it.
+    func propose() {
+        let window = request.context.proposals
+        if let outcome = window.admit(entry, for: request.call) { return admitted(outcome) }
+        window.wait(entry, for: request.call) { [self] outcome in
+            // A client that has cancelled may have written a newer value by now.
+            guard case .success(let slot) = outcome, !request.call.isWanted() else { return admitted(outcome) }
+            window.release(slot)
+            admitted(.failure(request.call.status))
+        }
+    }
+
+    private func admitted(_ outcome: Result<ProposalWindow.Slot, RPCStatus>) {
+        switch outcome {
+        case .success(let granted):
+            slot = granted
+            if let error = request.context.offer(entry, self) { replicaResponded(.rejected(error)) }
+        case .failure(let status):
+            request.context.waitingWriteBytes -= entry.count
+            request.reject(status, about: description())
+        }
     }
 
     func isLate(_ proposal: SlowProposal) { late = proposal }
@@ -36,6 +60,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     func replicaResponded(_ response: ReplicaResponse) {
         request.context.loop.assertOwner()
         request.context.waitingWriteBytes -= entry.count
+        if let slot = slot.take() { request.context.proposals.release(slot, after: response) }
         switch response {
         case .applied(let result, let index, let term):
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
@@ -88,12 +113,15 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
         do { try body() } catch { request.reject(RPCStatus(error), about: about()) }
     }
 
+    private func resume() {
+        // A member that was behind has just learned of other plugins.
+        guard let message, request.isEvaluatedByOldPlugins else { return run() }
+        message.withUnsafeBytes { request.evaluateAgain($0) }
+    }
+
     func replicaResponded(_ response: ReplicaResponse) {
         switch response {
-        case .readReady:
-            // A member that was behind has just learned of other plugins.
-            guard let message, request.isEvaluatedByOldPlugins else { return run() }
-            message.withUnsafeBytes { request.evaluateAgain($0) }
+        case .readReady: request.call.schedule(resume)
         case .rejected(let error): request.reject(RPCStatus(error), about: about())
         default: preconditionFailure("a read got the response \(response)")
         }

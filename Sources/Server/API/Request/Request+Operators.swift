@@ -52,6 +52,24 @@ extension Request {
         if !question(query) { reject(RPCStatus.tooManyRequests) }
     }
 
+    /// The same for a query whose work may grow with the number of leases or of their keys. Such queries occupy the replica as
+    /// large writes do, so they wait with these.
+    func ask(
+        isCostly: Bool, _ question: @escaping (PendingQuery) -> Bool, _ body: @escaping (ReplicaResponse) throws -> Void
+    ) {
+        guard isCostly else { return ask(question, body) }
+        let window = context.proposals
+        window.waitForQuery(of: call) { outcome in
+            guard case .success(let slot) = outcome else { return reject(.tooManyRequests) }
+            var held = Optional(slot)
+            func release() { held.take().map { window.release($0) } }
+            ask(question, rejected: { _ in release() }) { response in
+                release()
+                try body(response)
+            }
+        }
+    }
+
     /// Runs slow work on the backend's thread. `response` then encodes the result on this loop.
     func onBackend<Value: Sendable>(
         _ work: @escaping @Sendable (Backend) throws -> Value, response: @escaping (Value) -> [UInt8]

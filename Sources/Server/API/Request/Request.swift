@@ -163,7 +163,7 @@ struct Request {
         }
         let write = PendingWrite(self, entry, showsRevision: showsRevision, requester: requester)
         context.waitingWriteBytes = waiting + entry.count
-        if let error = context.offer(entry, write) { write.replicaResponded(.rejected(error)) }
+        write.propose()
     }
 
     // MARK: End

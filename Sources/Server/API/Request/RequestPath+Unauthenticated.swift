@@ -15,7 +15,10 @@ extension RequestPath: ClientIdentifier {
     private func hasLogin(_ call: ServerCall, isCurrent: Bool) -> Result<Bool, RPCStatus>? {
         if access.isAuthEnabled { return access.user(of: call, isCurrent: isCurrent)?.map { _ in true } }
         guard let gate, gate.checksCredentials else { return .success(false) }
-        return gate.resolve(gate.identity(call), hasReadIndex: isCurrent)?.map { !$0.user.isEmpty }
+        return gate.resolve(gate.identity(call), hasReadIndex: isCurrent)?.map { caller in
+            if !caller.user.isEmpty { call.identify(user: caller.user, roles: caller.roles) }
+            return !caller.user.isEmpty
+        }
     }
 
     /// Denies a request that is costly to decode if its caller is unauthenticated.

@@ -12,6 +12,7 @@ final class RequestPath {
     /// Nil without plugins.
     let gate: PolicyGate?
     let leaderWatch: LeaderWatch
+    private let classifier: RequestClassifier
     private(set) var clientVersions = ClientVersions()
     /// The handlers of the unary methods, by method. Requests that must be evaluated again start there.
     var handlers: [MethodKind] = []
@@ -23,6 +24,25 @@ final class RequestPath {
             gate?.userName(call, isCurrent: isCurrent) ?? ""
         }
         leaderWatch = LeaderWatch(context)
+        classifier = RequestClassifier(prefixWeights: context.options.prefixWeights)
+    }
+
+    /// Lets a request begin when its client has its turn. Rejects it if that client holds too much memory, or has given up by
+    /// then.
+    func whenScheduled(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ begin: @escaping UnaryHandler
+    ) {
+        call.requestClass = call.peer.isAdminSocket ? .critical : classifier.requestClass(method, message)
+        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        guard call.hold(messageBytes: message.count) else {
+            return reject(Request(call, self), .tooManyRequests, nothing)
+        }
+        if context.loop.scheduler.mayRun { return begin(call, message) }
+        let kept = message.array
+        call.schedule { [self] in
+            guard call.isWanted() else { return reject(Request(call, self), .abandoned, nothing) }
+            kept.withUnsafeBytes { begin(call, $0) }
+        }
     }
 
     /// A method with a ``CallHandler``: a stream, or a unary call that may wait for any length of time.
@@ -32,6 +52,8 @@ final class RequestPath {
                 call.finish(status)
                 return nil
             }
+            call.keepsMessages = Method(call)?.flow != .bidirectional
+            if Method(call)?.isCritical == true { call.requestClass = .critical }
             // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
             let isStream = Method(call)?.flow != .unary
             let handler =
@@ -52,10 +74,7 @@ final class RequestPath {
 
     /// Rejects a long transaction with too many operations before anything decodes it.
     func sizeError(_ call: ServerCall, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
-        guard message.count > DecodingCost.maxLowBytes, Method(call) == .txn,
-            RequestCheck.hasTooManyOperations(message, maxOps: context.options.maxTxnOps)
-        else { return nil }
-        return RPCStatus(ApplyError.tooManyOperations)
+        message.count > DecodingCost.maxLowBytes && Method(call) == .txn ? context.sizeError(ofTxn: message) : nil
     }
 
     /// Checks role and metadata. Rejects calls that this member does not serve in its state, methods that a learner does not serve, calls that require a leader when none

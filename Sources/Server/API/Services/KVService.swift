@@ -20,6 +20,8 @@ final class KVService {
     /// Large values and old revisions can make a range long that does not look so. It moves to the range thread after
     /// this many chunks of the store, each of 1,000 keys or 1 MiB.
     private static let maxChunksOnLoop = 4
+    /// A read-only transaction moves there if it would take more than about 2 ms.
+    private static let maxStepsOnLoop = 100_000
 
     init(_ path: RequestPath, _ longReads: LongReads) {
         context = path.context
@@ -83,6 +85,11 @@ final class KVService {
     }
 
     private func respond(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
+        guard request.call.isWanted() else { return request.reject(.abandoned, about: SlowRequest(txn: message)) }
+        let cost = RequestCost(reading: txn, in: context.node.store, maxSteps: Self.maxStepsOnLoop).limited
+        if cost.steps > Self.maxStepsOnLoop || mustWait(request.call, responseBytes: cost.responseBytes) {
+            return longReads.respond(to: request, .txn, message.array)
+        }
         do {
             try request.respond(about: SlowRequest(txn: message)) { writer throws in
                 let revision = try TxnReader.execute(
@@ -122,15 +129,17 @@ final class KVService {
 
     private func respond(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
         // The client may have cancelled while the request waited, for example for a leader.
-        guard request.call.isOpen else { return request.reject(.abandoned, about: SlowRequest(range: message)) }
+        guard request.call.isWanted() else { return request.reject(.abandoned, about: SlowRequest(range: message)) }
         if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
-            return longReads.add([UInt8](message), request)
+            return longReads.respond(to: request, .range, message.array)
         }
         do {
             var body = ByteWriter(capacity: 1024)
             let result = try context.node.store.range(
                 RangeQuery(range), maxChunks: Self.maxChunksOnLoop, reader: context.reader, into: &body)
-            guard let result else { return longReads.add([UInt8](message), request) }
+            guard let result, !mustBeSplit(request.call, responseBytes: body.count) else {
+                return longReads.respond(to: request, .range, message.array)
+            }
             try request.checkRead(.range, message)
             result.appendEnd(to: &body)
             let responseBytes = ResponseHeader.maxSize + body.count
@@ -140,6 +149,16 @@ final class KVService {
         } catch {
             request.reject(RPCStatus(error), about: SlowRequest(range: message))
         }
+    }
+
+    private func mustWait(_ call: ServerCall, responseBytes: Int) -> Bool {
+        (responseBytes >= ServerCall.smallResponseBytes / 2 && !call.hasRoom)
+            || mustBeSplit(call, responseBytes: responseBytes)
+    }
+
+    /// Converting a response to JSON takes far longer than reading it, so the gateway gets a large one in parts.
+    private func mustBeSplit(_ call: ServerCall, responseBytes: Int) -> Bool {
+        call.isCarried && responseBytes > RangeResponse.partBytes
     }
 
     /// Whether a range may examine so many keys that it would delay the loop's other clients.

@@ -30,7 +30,7 @@ final class KeepAliveStream: CallHandler {
         }
         // Count before the plugins run. They may read the store or have to write an audit record first.
         outstanding += 1
-        if outstanding >= Self.maxOutstanding { call.pauseReceiving() }
+        if outstanding >= Self.maxOutstanding || !call.isWritable { call.pauseReceiving() }
         guard path.needsAdmission(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
         func reject(_ status: RPCStatus, _ trail: AuditTrail?) {
@@ -81,8 +81,12 @@ final class KeepAliveStream: CallHandler {
         default:
             preconditionFailure("a renewal got the response \(response)")
         }
-        if outstanding == Self.maxOutstanding / 2 { call.resumeReceiving() }
+        if outstanding == Self.maxOutstanding / 2, call.isWritable { call.resumeReceiving() }
         if isHalfClosed && outstanding == 0 { call.finish(.ok) }
+    }
+
+    func writable(_ call: ServerCall) {
+        if outstanding < Self.maxOutstanding { call.resumeReceiving() }
     }
 
     func halfClosed(_ call: ServerCall) {

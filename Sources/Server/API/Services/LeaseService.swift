@@ -34,7 +34,10 @@ final class LeaseService {
     func timeToLive(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (id, withKeys) = try LeaseNumbers.decode(message)
         request.admit(.leaseTimeToLive, message) { [context] request, _ in
-            request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0, context.turns) }) { response in
+            request.ask(
+                isCostly: withKeys != 0,
+                { context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0, context.turns) }
+            ) { response in
                 guard case .leaseTimeToLive(let lease) = response else { throw RPCStatus.unexpected(response) }
                 Self.readable(lease?.keys ?? [], of: id, request) { keys in
                     var body = ByteWriter(capacity: 64)
@@ -74,7 +77,7 @@ final class LeaseService {
     func leases(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try LeaseNumbers.decode(message)
         request.admit(.leaseLeases, message) { [context] request, _ in
-            request.ask({ context.node.leases(for: request.user?.name, $0) }) { response in
+            request.ask(isCostly: true, { context.node.leases(for: request.user?.name, $0) }) { response in
                 guard case .leases(let found) = response else { throw RPCStatus.unexpected(response) }
                 guard let ids = found else {
                     request.reportRejection()

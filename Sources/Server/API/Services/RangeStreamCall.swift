@@ -5,6 +5,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
 
@@ -12,6 +13,7 @@ import MoonraftStateMachine
 final class RangeStreamCall: CallHandler {
     private let path: RequestPath
     private var context: LoopContext { path.context }
+    private let reads: LongReads
     private var message: [UInt8] = []
     /// Where the next chunk begins; nil before the first.
     private var nextKey: [UInt8]?
@@ -21,14 +23,17 @@ final class RangeStreamCall: CallHandler {
     private var remaining: Int64?
     private var chunkKeys: Int64 = 10
     private var hasRequest = false
+    /// Whether a chunk waits for its turn, or is being read.
     private var isBusy = false
-    /// Set while the client must read earlier data before it gets the next chunk.
-    private var waitingCall: ServerCall?
+    private var ticket: LongReads.Ticket?
     private var trail: AuditTrail?
     /// Nil while authentication is off.
     private var caller: Caller?
 
-    init(_ path: RequestPath) { self.path = path }
+    init(_ path: RequestPath, _ reads: LongReads) {
+        self.path = path
+        self.reads = reads
+    }
 
     func received(_ bytes: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard !hasRequest else { return }
@@ -77,14 +82,8 @@ final class RangeStreamCall: CallHandler {
 
     func writable(_ call: ServerCall) { sendChunks(call) }
 
-    private func roomMade() {
-        guard let call = waitingCall else { return }
-        waitingCall = nil
-        sendChunks(call)
-    }
-
     func closed(_ call: ServerCall) {
-        waitingCall = nil
+        defer { ticket.take().map(reads.abandon) }
         if message.isEmpty { return }
         message = []
         completed(call.code == .ok ? .abandoned : call.status)
@@ -97,32 +96,28 @@ final class RangeStreamCall: CallHandler {
     }
 
     private func sendChunks(_ call: ServerCall) {
-        if isBusy || waitingCall != nil || message.isEmpty { return }
+        guard !isBusy, !message.isEmpty, call.isOpen, call.isWritable else { return }
         isBusy = true
-        defer { isBusy = false }
-        while call.isOpen && call.isWritable && !message.isEmpty {
-            guard call.hasRoom else {
-                waitingCall = call
-                return call.whenRoom { [weak self] in self?.roomMade() }
-            }
+        ticket = reads.add(call, chunkReader()) { [self] outcome in
+            ticket = nil
+            isBusy = false
+            if message.isEmpty { return }
+            let status: RPCStatus
             do {
-                if try sendChunk(call) {
-                    message = []
-                    call.finish(.ok)
-                    completed(.ok)
-                }
+                let (body, result) = try outcome.get()
+                guard try send(body, result, on: call) else { return sendChunks(call) }
+                status = .ok
             } catch {
-                message = []
-                call.finish(RPCStatus(error))
-                completed(RPCStatus(error))
+                status = RPCStatus(error)
             }
+            message = []
+            call.finish(status)
+            completed(status)
         }
     }
 
     /// Sends one chunk. Returns true if it was the last.
-    private func sendChunk(_ call: ServerCall) throws -> Bool {
-        var body = ByteWriter(capacity: 4096)
-        let result = try readChunk(into: &body)
+    private func send(_ body: ByteWriter, _ result: RangeResult, on call: ServerCall) throws -> Bool {
         if revision == 0 {
             // Later chunks show the same revision, so one check covers them.
             try message.withUnsafeBytes { try path.access.checkRead(call, .rangeStream, $0, by: caller) }
@@ -156,19 +151,28 @@ final class RangeStreamCall: CallHandler {
         return false
     }
 
-    private func readChunk(into body: inout ByteWriter) throws -> RangeResult {
-        try message.withUnsafeBytes { bytes in
-            try (nextKey ?? []).withUnsafeBytes { key in
-                var query = RangeQuery(try RangeRequestView(bytes))
-                query.limit = min(remaining ?? .max, chunkKeys)
-                if nextKey != nil {
-                    query.key = key
-                    query.revision = revision
-                    // The next values may be much larger than those before. The first chunk has ten keys and must count
-                    // all.
-                    query.maxBytes = context.options.maxRequestBytes
+    /// Returns what reads the next chunk on the range thread.
+    private func chunkReader() -> (MVCCStore, LMDBRecordReader) throws -> (ByteWriter, RangeResult) {
+        {
+            [
+                message, nextKey, revision, limit = min(remaining ?? .max, chunkKeys),
+                maxBytes = context.options.maxRequestBytes
+            ] store, reader in
+            try message.withUnsafeBytes { bytes in
+                try (nextKey ?? []).withUnsafeBytes { key in
+                    var query = RangeQuery(try RangeRequestView(bytes))
+                    query.limit = limit
+                    if nextKey != nil {
+                        query.key = key
+                        query.revision = revision
+                        // The next values may be much larger than those before. The first chunk has ten keys and must count
+                        // all.
+                        query.maxBytes = maxBytes
+                    }
+                    var body = ByteWriter(capacity: 4096)
+                    let result = try store.range(query, reader: reader, into: &body)
+                    return (body, result)
                 }
-                return try context.node.store.range(query, reader: context.reader, into: &body)
             }
         }
     }

@@ -2,6 +2,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftRPC
 
 /// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {
@@ -67,7 +68,7 @@ struct EventEncodings {
     /// Returns nil if the variant wants none of the events.
     mutating func payload(
         _ variant: EventVariant, batch: EventBatch, events: [Int], context: LoopContext
-    ) throws(MVCCError) -> EventPayload? {
+    ) throws(RPCStatus) -> EventPayload? {
         if let known = made.first(where: { $0.variant == variant }) { return known.payload }
         let payload = try Self.encode(variant, batch, events, context)
         made.append((variant, payload))
@@ -76,7 +77,7 @@ struct EventEncodings {
 
     static func encode(
         _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext
-    ) throws(MVCCError) -> EventPayload? {
+    ) throws(RPCStatus) -> EventPayload? {
         if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {
             return EventPayload(shared: batch.bytes, ends: batch.events.map(\.field.upperBound))
         }
@@ -85,10 +86,7 @@ struct EventEncodings {
         for position in events {
             let event = batch.events[position]
             guard variant.wants(event) else { continue }
-            let previous =
-                variant.withPrevious
-                ? try context.node.store.previousRecord(
-                    of: event, at: batch.revision, reader: context.reader) : nil
+            let previous = variant.withPrevious ? try previousRecord(of: event, in: batch, context) : nil
             if let previous {
                 writer.nested(11) { inner in
                     inner.int64(1, event.isDelete ? 1 : 0)
@@ -99,8 +97,28 @@ struct EventEncodings {
                 batch.with(event.field) { writer.raw($0) }
             }
             ends.append(writer.count)
+            // The previous values of a large delete can be the whole database.
+            let limit = context.options.maxBuiltResponseBytes
+            if writer.count > batch.bytes.count + limit { throw .previousValuesBeyondMemory(limit) }
         }
         if ends.isEmpty { return nil }
         return EventPayload(shared: writer.bytes, ends: ends)
+    }
+
+    private static func previousRecord(of event: EventRecord, in batch: EventBatch, _ context: LoopContext)
+        throws(RPCStatus) -> [UInt8]?
+    {
+        do {
+            return try context.node.store.previousRecord(of: event, at: batch.revision, reader: context.reader)
+        } catch {
+            throw RPCStatus(error)
+        }
+    }
+}
+
+extension RPCStatus {
+    fileprivate static func previousValuesBeyondMemory(_ limit: Int) -> RPCStatus {
+        tooCostly(
+            "the previous values of one revision need more than \(limit) bytes (limits.memory); watch without prev_kv")
     }
 }

@@ -7,6 +7,7 @@
 // Watchers that start at an old revision, or whose client did not read, catch up from history in limited steps and then
 // join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
+import DequeModule
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
@@ -21,10 +22,26 @@ final class WatchHub {
     /// The unsynced watchers once more, so that a step through history does not visit the others.
     private let behind = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
     private var behindEntries: [ObjectIdentifier: (watcher: Watcher, token: WatcherToken)] = [:]
+    private var memory: MemoryShares
     private var syncedCount = 0
     private var subscriber: EventSubscriber?
     private var isActive = false
     private var isPassScheduled = false
+    /// The client whose watchers were first in the last step through history.
+    private var lastCaughtUp = ""
+
+    private enum BacklogItem {
+        case event(NodeEvent)
+        case gap(ClosedRange<Int64>)
+        case waiter(() -> Void)
+    }
+
+    /// What was taken from the subscriber's queue and is not delivered yet.
+    private var backlog: Deque<BacklogItem> = []
+    private var waitingForNextEvents: [() -> Void] = []
+    private var wantsEvents = false
+    /// Whether the backlog is being delivered, or waits for its next turn.
+    private var isDelivering = false
     /// Synced watchers have received all events up to this revision.
     private(set) var deliveredRevision: Int64 = 0
     private(set) var streamCount = 0
@@ -36,12 +53,16 @@ final class WatchHub {
     /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
+    /// The approximate memory of a watcher without its keys.
+    private static let watcherBytes = 256
+    private static let deliveryQuantum = TimeAmount.milliseconds(2)
     /// A revision can match thousands of overlapping ranges. About this many pairs of both are merged at a time.
     private static let maxCollectedMatches = 20_000
 
     init(_ context: LoopContext, _ access: AccessControl) {
         self.context = context
         self.access = access
+        memory = MemoryShares(limit: context.options.maxWatcherBytes)
     }
 
     /// Subscribes to the event bus. Events are queued only while there are watchers.
@@ -82,12 +103,16 @@ final class WatchHub {
 
     // MARK: Streams and watchers
 
+    /// Whether a client may create another watcher.
+    func hasRoom(for client: Client) -> Bool { memory.hasRoom(for: client) }
+
     func streamOpened() { streamCount += 1 }
     func streamClosed() { streamCount -= 1 }
 
     /// Adds a watcher after its creation has been confirmed to the client.
     func add(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8]) {
         activate()
+        memory.add(Self.watcherBytes + key.count + rangeEnd.count, for: watcher.stream.client)
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
         }
@@ -100,6 +125,9 @@ final class WatchHub {
 
     func remove(_ watcher: Watcher) {
         move(watcher, to: .detached)
+        if let range = group(of: watcher) {
+            memory.add(-(Self.watcherBytes + range.key.count + range.rangeEnd.count), for: watcher.stream.client)
+        }
         if let token = watcher.token.take() { all.remove(token) }
         if watcherCount == 0 { deactivate() }
     }
@@ -119,6 +147,7 @@ final class WatchHub {
     private func deactivate() {
         isActive = false
         subscriber?.deactivate()
+        backlog.removeAll { if case .waiter = $0 { false } else { true } }
     }
 
     /// The group that holds the watcher's range; nil after its removal.
@@ -142,31 +171,57 @@ final class WatchHub {
 
     // MARK: Live events
 
-    /// Delivers the events that the bus has queued. This also happens before each progress response, so that the
-    /// response covers everything that was acknowledged before the client asked.
-    func drain() {
-        guard isActive, let subscriber else { return }
-        let delivery = subscriber.take()
-        for event in delivery.events {
-            switch event {
-            case .revision(let batch):
-                deliver(batch)
-                deliveredRevision = max(deliveredRevision, batch.revision)
-            case .auth:
-                // This event precedes all later changes, so a watcher that lost its permission receives none of them.
-                for watcher in all.watchers { endIfRejected(watcher) }
-            default: break
+    /// Delivers the events that the bus has queued, then calls `body`. A progress response is sent from there, so that it covers
+    /// everything that was acknowledged before the client asked.
+    func drain(then body: (() -> Void)? = nil) {
+        wantsEvents = true
+        if let body { waitingForNextEvents.append(body) }
+        if !isDelivering { deliverBacklog() }
+    }
+
+    /// Many watchers can make a few events costly, so the other clients of the loop get turns in between.
+    private func deliverBacklog() {
+        isDelivering = true
+        let eventLoop = context.loop.eventLoop
+        let end = eventLoop.now + Self.deliveryQuantum
+        while let item = backlog.popFirst() ?? takeEvents() {
+            handle(item)
+            guard backlog.isEmpty || eventLoop.now < end else {
+                return context.loop.scheduler.add(to: context.loop.ownFlow) { [weak self] in self?.deliverBacklog() }
             }
         }
-        if let gap = delivery.gap {
+        isDelivering = false
+    }
+
+    /// Fills the backlog, and returns its first item. Until then the events stay in the subscriber's queue, which is bounded.
+    private func takeEvents() -> BacklogItem? {
+        guard exchange(&wantsEvents, with: false) else { return nil }
+        if isActive, let delivery = subscriber?.take() {
+            backlog += delivery.events.lazy.map(BacklogItem.event)
+            if let gap = delivery.gap { backlog.append(.gap(gap)) }
+        }
+        backlog += exchange(&waitingForNextEvents, with: []).lazy.map(BacklogItem.waiter)
+        return backlog.popFirst()
+    }
+
+    private func handle(_ item: BacklogItem) {
+        switch item {
+        case .event(.revision(let batch)):
+            deliver(batch)
+            deliveredRevision = max(deliveredRevision, batch.revision)
+        case .event(.auth):
+            // This event precedes all later changes, so a watcher that lost its permission receives none of them.
+            for watcher in all.watchers { endIfRejected(watcher) }
+        case .event: break
+        case .gap(let gap):
             // The queue was full. The missing events are in the store, so the watchers catch up from there.
-            for watcher in all.watchers
-            where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
+            for watcher in all.watchers where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
                 // The watcher has received everything before the gap.
                 watcher.nextRevision = max(watcher.nextRevision, gap.lowerBound)
                 move(watcher, to: .unsynced)
             }
             deliveredRevision = max(deliveredRevision, gap.upperBound)
+        case .waiter(let body): body()
         }
     }
 
@@ -180,11 +235,11 @@ final class WatchHub {
         }
     }
 
-    /// Ends the stream of a watcher that needs a damaged record. A client can resume it on another member.
-    private func fail(_ watcher: Watcher, _ error: MVCCError) {
+    /// Ends the stream of a watcher that needs a damaged record, or too much memory. A client can resume it on another member.
+    private func fail(_ watcher: Watcher, _ error: RPCStatus) {
         let stream = watcher.stream
         remove(watcher)
-        stream.fail(context.shown(RPCStatus(error)))
+        stream.fail(context.shown(error))
     }
 
     private func deliver(_ batch: EventBatch) {
@@ -197,7 +252,7 @@ final class WatchHub {
             var encodings = EventEncodings()
             for watcher in watchers where watcher.state == .synced && watcher.nextRevision <= batch.revision {
                 let payload: EventPayload?
-                do throws(MVCCError) {
+                do throws(RPCStatus) {
                     payload = try encodings.payload(watcher.variant, batch: batch, events: events, context: context)
                 } catch {
                     fail(watcher, error)
@@ -246,16 +301,16 @@ final class WatchHub {
         guard !isPassScheduled else { return }
         isPassScheduled = true
         let loop = context.loop
-        loop.eventLoop.assumeIsolated().execute { [weak self] in loop.batch { self?.pass() } }
+        loop.eventLoop.assumeIsolated().execute { [weak self] in
+            loop.batch { loop.scheduler.mayRun ? self?.pass() : loop.scheduler.add(to: loop.ownFlow) { self?.pass() } }
+        }
     }
 
-    /// Reads one step of history for all unsynced watchers together. It begins with the oldest one whose stream takes
-    /// events. Reading for the others would be in vain, so they wait for `resume`.
+    /// Reads one step of history for all unsynced watchers together. Clients take turns: it begins with the oldest
+    /// watcher of one client whose stream takes events. Reading for the others would be in vain, so they wait for `resume`.
     private func pass() {
         isPassScheduled = false
-        let writable = behindEntries.values.lazy.filter { $0.watcher.stream.isWritable }
-        guard let from = writable.map({ $0.watcher.nextRevision }).min() else { return }
-        guard from <= deliveredRevision else { return joinCaughtUp() }
+        guard let from = nextRevisionToRead() else { return joinCaughtUp() }
         do throws(MVCCError) {
             var batches: [EventBatch] = []
             let next = try context.node.store.history(
@@ -274,11 +329,23 @@ final class WatchHub {
                 }
             } else {
                 // The key of a damaged record is not certain, so no watcher can skip it.
-                for watcher in sortedBehind(where: { $0 == from }) { fail(watcher, error) }
+                for watcher in sortedBehind(where: { $0 == from }) { fail(watcher, RPCStatus(error)) }
             }
         }
         joinCaughtUp()
         if !behindEntries.isEmpty { schedulePass() }
+    }
+
+    private func nextRevisionToRead() -> Int64? {
+        var oldest: [String: Int64] = [:]
+        for (watcher, _) in behindEntries.values
+        where watcher.nextRevision <= deliveredRevision && watcher.stream.takesEvents() {
+            let client = watcher.stream.client.name
+            oldest[client] = min(oldest[client] ?? .max, watcher.nextRevision)
+        }
+        guard let client = oldest.keys.filter({ $0 > lastCaughtUp }).min() ?? oldest.keys.min() else { return nil }
+        lastCaughtUp = client
+        return oldest[client]
     }
 
     /// The events of one revision that concern a group of watchers.
@@ -320,7 +387,7 @@ final class WatchHub {
             watchers.removeAll { $0.state != .unsynced }
         }
         for (batch, events) in matches where watchers.contains(where: { $0.nextRevision <= batch.revision }) {
-            do throws(MVCCError) {
+            do throws(RPCStatus) {
                 guard let payload = try EventEncodings.encode(variant, batch, events, context) else { continue }
                 if !merged.hasRoom(for: payload) { flush() }
                 merged.append(payload, revision: batch.revision)

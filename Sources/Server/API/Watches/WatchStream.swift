@@ -34,7 +34,15 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 
     var peer: String { "\(call.peer)" }
-    var isWritable: Bool { call.isWritable }
+    /// It is fixed with the first watcher, when the user is known.
+    private(set) lazy var client = call.flow.client
+
+    func takesEvents() -> Bool {
+        guard call.isWritable else { return false }
+        if call.clientHasRoom { return true }
+        call.whenClientHasRoom { [self] in writable(call) }
+        return false
+    }
 
     // MARK: Requests
 
@@ -44,7 +52,7 @@ final class WatchStream: CallHandler, WatcherStream {
             case .none: break
             case .create(let request, let bytes): create(request, bytes)
             case .cancel(let id): order.next { [self] in cancel(id) }
-            case .progress: order.next { [self] in progress() }
+            case .progress: requestProgress()
             }
         } catch {
             call.finish(.undecodableMessage(error))
@@ -93,6 +101,10 @@ final class WatchStream: CallHandler, WatcherStream {
         }
         if watchers.count + endedIDs.count >= context.options.maxWatchersPerStream {
             return rejectCreation("moonraft: too many watchers on the stream")
+        }
+        guard hub.hasRoom(for: client) else {
+            call.noteRejection(for: .memory)
+            return rejectCreation("moonraft: the client's watchers need too much memory (limits.memory)")
         }
         var id = request.watchID
         if id == 0 {
@@ -146,10 +158,14 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
+    private func requestProgress() {
+        let place = order.enter()
+        hub.drain { [self] in evaluated(place) { [self] in progress() } }
+    }
+
     /// Responds to a progress request if every watcher of the stream has received all events up to the revision in the
     /// response.
     private func progress() {
-        hub.drain()
         let revision =
             watchers.isEmpty
             ? context.node.store.currentRevision : hub.deliveredRevision
@@ -166,7 +182,7 @@ final class WatchStream: CallHandler, WatcherStream {
     // MARK: Calls from the hub
 
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
-        guard call.isWritable else { return false }
+        guard takesEvents() else { return false }
         watcher.wasNotifiedSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
             sendFragments(watcher, &head, payload)
@@ -246,15 +262,16 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 
     private func progressTick() {
-        context.loop.batch {
-            hub.drain()
-            for id in watchers.keys.sorted() {
-                guard let watcher = watchers[id], watcher.notifiesProgress else { continue }
-                if !watcher.wasNotifiedSinceTick && hasProgress(watcher, hub.deliveredRevision) {
-                    respond(revision: hub.deliveredRevision) { $0.int64(2, id) }
-                }
-                watcher.wasNotifiedSinceTick = false
+        context.loop.batch { hub.drain(then: notifyOfProgress) }
+    }
+
+    private func notifyOfProgress() {
+        for id in watchers.keys.sorted() {
+            guard let watcher = watchers[id], watcher.notifiesProgress else { continue }
+            if !watcher.wasNotifiedSinceTick && hasProgress(watcher, hub.deliveredRevision) {
+                respond(revision: hub.deliveredRevision) { $0.int64(2, id) }
             }
+            watcher.wasNotifiedSinceTick = false
         }
     }
 

@@ -61,8 +61,10 @@ struct SlowWatcher: Sendable {
 protocol WatcherStream: AnyObject {
     /// The client's address.
     var peer: String { get }
-    /// Whether the client takes more data. When it does again, the stream calls ``WatchHub/resume(_:)``.
-    var isWritable: Bool { get }
+    /// The user or the address that pays for the stream.
+    var client: Client { get }
+    /// Whether the client takes more data. If not, the stream calls ``WatchHub/resume(_:)`` when it does again.
+    func takesEvents() -> Bool
     /// Sends the events of one or more whole revisions. Returns false and sends nothing if the client cannot take more data.
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.

@@ -7,15 +7,23 @@ import Synchronization
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: the event loop is the owner of `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
+    // Unchecked: the event loop is the owner of `client`, `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
     let loop: ServerLoop
+    /// The user of its latest call, or else its address.
+    var client: Client
     /// Time that requests used after a wait. It is charged to the connection's next quantum.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
     private let bytes = Mutex(0)
     private let hasClosed = Atomic(false)
 
-    init(_ loop: ServerLoop) { self.loop = loop }
+    init(_ loop: ServerLoop, peer: PeerAddress = PeerAddress(nil)) {
+        self.loop = loop
+        client = loop.clients.client(at: peer)
+    }
+
+    /// The flow in which the connection's socket is read and written.
+    var flow: Flow { Flow(client: client, requestClass: .transfer) }
 
     var isUnauthenticated: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 

@@ -39,7 +39,7 @@ final class ReadPacer: ChannelDuplexHandler {
         }
 
         fileprivate var nextUnauthenticatedQuantum: NIODeadline {
-            budget.nextUnauthenticatedQuantum(rivals: share.loop.runQueue.pausing)
+            budget.nextUnauthenticatedQuantum(rivals: share.loop.scheduler.pausing)
         }
 
         fileprivate func mayContinue(isUnauthenticated: Bool) -> Bool {
@@ -100,7 +100,8 @@ final class ReadPacer: ChannelDuplexHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var input = unwrapInboundIn(data)
-        if backlog.isEmpty { deliver(&input, context) }
+        // The pacer at the socket has waited for this turn already.
+        if backlog.isEmpty, meter.depth > 0 || loop.scheduler.mayRun { deliver(&input, context) }
         guard input.readableBytes > 0, self.context != nil else { return }
         backlog.append(input)
         backlogBytes += input.readableBytes
@@ -119,6 +120,7 @@ final class ReadPacer: ChannelDuplexHandler {
             let limit = isUnauthenticated ? loop.configuration.unauthenticatedSliceBytes : loop.configuration.sliceBytes
             guard let slice = input.readSlice(length: min(limit, input.readableBytes)) else { return }
             meter.measure { context.fireChannelRead(wrapInboundOut(slice)) }
+            if input.readableBytes > 0, !loop.scheduler.hasTime { return }
         }
     }
 
@@ -191,9 +193,9 @@ final class ReadPacer: ChannelDuplexHandler {
         }
         isWaiting = true
         guard isUnauthenticated, meter.budget.isUsedUp(isUnauthenticated: true) else {
-            return loop.runQueue.add(runQuantum)
+            return loop.scheduler.add(to: meter.share.flow, runQuantum)
         }
-        loop.runQueue.add(after: meter.nextUnauthenticatedQuantum) { [self] in
+        loop.scheduler.add(to: meter.share.flow, after: meter.nextUnauthenticatedQuantum) { [self] in
             meter.budget.beginQuantum(now: meter.clock(), afterPause: true)
             runQuantum()
         }
@@ -215,6 +217,7 @@ final class ReadPacer: ChannelDuplexHandler {
                 break
             }
             backlog.removeFirst()
+            guard loop.scheduler.hasTime else { break }
         }
         endRead(context)
         guard self.context != nil else { return }

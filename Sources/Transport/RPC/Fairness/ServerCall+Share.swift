@@ -45,8 +45,8 @@ extension ServerCall {
         return reservation.add(bytes) || proveIdentity()
     }
 
-    /// Continues a request after a wait. For an unauthenticated client, that time counts like the time of its input.
-    package func chargingTime(_ work: () -> Void) {
+    /// For an unauthenticated client, the time of `work` counts like the time of its input.
+    func chargingTime(_ work: () -> Void) {
         guard let share = unauthenticatedShare, share.isUnauthenticated else { return work() }
         let start = NIODeadline.now()
         work()
@@ -67,6 +67,7 @@ extension ServerCall {
         guard share.isUnauthenticated else { return nil }
         let call = ServerCall(loop: share.loop)
         call.formerPeer = peer
+        call.carriedShare = share
         call.reservation = Reservation(share)
         if let authorization {
             Array("authorization".utf8).withUnsafeBytes { name in

@@ -28,6 +28,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private var context: ChannelHandlerContext?
     private var phase: Phase
     private var body: [UInt8] = []
+    /// Set from the time when a body turns out to be large until its response.
+    private var bodyPermit: BodyPermit?
     /// Set while an unauthenticated request is being read or served.
     private var unauthenticatedCall: ServerCall?
     private var responder: HTTPResponder?
@@ -115,9 +117,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
             }
             body.append(contentsOf: bytes.readableBytesView)
             charge(body.count)
-            if loop.exceedsPartialBytes(own: body.count) {
-                reject(head, .serviceUnavailable)
-            }
+            if bodyPermit == nil, loop.exceedsPartialBytes(own: body.count) { return reject(head, .serviceUnavailable) }
+            if body.count > RPCServerConfiguration.largeMessageBytes, bodyPermit == nil { awaitBody(of: head) }
         case (.body(let head, _), .end):
             respond(head)
         default:
@@ -156,6 +157,16 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         } else {
             context.close(promise: nil)
         }
+    }
+
+    /// Stops reading until there is memory for the whole body. Unauthenticated clients have limits of their own.
+    private func awaitBody(of head: HTTPRequestHead) {
+        guard unauthenticatedCall?.proveIdentity() ?? true else { return }
+        let bytes = head.headers.first(name: "content-length").flatMap(Int.init) ?? loop.configuration.maxHTTPBodyBytes
+        bodyPermit = BodyPermit(bytes, for: share.client, on: loop) { [loop, share, input] in
+            loop.scheduler.add(to: share.flow) { input.isPaused = false }
+        }
+        input.isPaused = bodyPermit?.isGranted == false
     }
 
     private func respond(_ head: HTTPRequestHead) {
@@ -240,12 +251,21 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     }
 
     func send(_ head: HTTPResponseHead) {
+        // The response may be a stream without an end.
+        bodyPermit = nil
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
     }
 
     func send(_ bytes: ByteBuffer) {
         loop.statistics.bytesOut &+= UInt64(bytes.readableBytes)
-        context?.write(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: nil)
+        let count = bytes.readableBytes
+        let part = wrapOutboundOut(.body(.byteBuffer(bytes)))
+        guard let context else { return }
+        guard count > RPCServerConfiguration.largeMessageBytes else { return context.write(part, promise: nil) }
+        loop.chargeOutput(count, to: share.client)
+        context.write(part).assumeIsolated().whenComplete { [loop, client = share.client] _ in
+            loop.chargeOutput(-count, to: client)
+        }
     }
 
     func flush() { context?.flush() }
@@ -253,6 +273,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     func finish(keepsAlive: Bool) {
         responder = nil
         unauthenticatedCall = nil
+        input.isPaused = false
         guard let context else { return }
         hasResponded = true
         let stays = keepsAlive && !isDraining && !isInputClosed
@@ -310,6 +331,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         input.inputEnded = nil
         waiting = nil
         unauthenticatedCall = nil
+        bodyPermit = nil
         charge(0)
         if case .upgraded(let webSocket) = phase {
             input.webSocket = nil

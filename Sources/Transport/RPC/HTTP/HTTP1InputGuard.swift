@@ -25,6 +25,11 @@ final class HTTP1InputGuard: ChannelDuplexHandler, RemovableChannelHandler {
     var inputEnded: (() -> Void)?
     /// When the first byte of an incomplete head arrived.
     private(set) var headBegunAt: NIODeadline?
+    /// Set while the rest of a body must wait for memory.
+    var isPaused = false {
+        didSet { if oldValue, !isPaused { feedParser() } }
+    }
+
     private let limit: Int
     private var headBytes = 0
     private var phase = Phase.head
@@ -102,7 +107,7 @@ final class HTTP1InputGuard: ChannelDuplexHandler, RemovableChannelHandler {
         // A response that is sent at once comes back here while the parser runs.
         guard !isFeeding else { return }
         isFeeding = true
-        while phase == .head || phase == .body, held.readableBytes > 0, let context {
+        while phase == .head || phase == .body, !isPaused, held.readableBytes > 0, let context {
             let slice = held.readSlice(length: min(held.readableBytes, Self.sliceBytes)) ?? ByteBuffer()
             if phase == .head {
                 guard headBytes <= limit else { return context.close(promise: nil) }

@@ -19,6 +19,9 @@ struct ReceiveWindow {
         return used <= size
     }
 
+    /// Counts a WINDOW_UPDATE for bytes that have not arrived yet.
+    mutating func open(by count: Int) { used -= count }
+
     /// Counts bytes that have been consumed.
     ///
     /// - Returns: the increment of a WINDOW_UPDATE, once half of the window can be returned.

@@ -19,16 +19,20 @@ package final class AcceptedClient: @unchecked Sendable {
         self.isSecure = isSecure
         peer = PeerAddress(channel.remoteAddress)
         self.loop = loop
-        share = ClientShare(loop)
+        share = ClientShare(loop, peer: peer)
     }
 
     /// The transport has verified the client's certificate, which holds this common name.
     package func verified(certificateName: String) {
         loop.assertOwner()
         peer.certificateName = certificateName
+        if !certificateName.isEmpty { share.client = loop.clients.client(user: certificateName, roles: []) }
     }
 
-    func markAsAdminSocket() { peer.isAdminSocket = true }
+    func markAsAdminSocket() {
+        peer.isAdminSocket = true
+        share.client = loop.clients.client(at: peer)
+    }
 
     /// The connection ends without a request. The first reason is counted and reported.
     package func refused(_ reason: ConnectionRefusal, _ text: String) {

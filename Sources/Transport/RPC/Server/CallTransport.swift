@@ -8,6 +8,16 @@ package protocol CallTransport: AnyObject {
     var isWritable: Bool { get }
     /// Sends one response message. The bytes are valid only until the method returns.
     func send(_ message: UnsafeRawBufferPointer)
+    /// Whether a large response may go to ``send(part:)``.
+    var takesParts: Bool { get }
+    /// Sends the next bytes of the only response message (`ServerCall.send(part:)`).
+    func send(part: UnsafeRawBufferPointer)
     /// Called once after all messages, when the call has ended. Not called if this transport cancelled the call.
     func finish(_ status: RPCStatus, trailers: [(String, String)])
+}
+
+extension CallTransport {
+    package var takesParts: Bool { false }
+
+    package func send(part: UnsafeRawBufferPointer) { preconditionFailure("\(self) takes no parts") }
 }

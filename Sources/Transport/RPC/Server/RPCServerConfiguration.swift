@@ -12,11 +12,22 @@ package struct RPCServerConfiguration: Sendable {
     /// still use its equal share of these bytes.
     package var maxPartialBytesPerLoop = 256 << 20
 
+    /// Longer messages need a `BodyPermit`, and wait in queues of their own.
+    package static let largeMessageBytes = 64 << 10
+    /// The memory of the large requests of one loop. Further ones wait.
+    package var maxBodyBytesPerLoop = 64 << 20
+    /// The memory of all other requests of one loop. A client that holds too much of it is rejected.
+    package var maxCallBytesPerLoop = 128 << 20
+
+    /// A client that holds no more requests, or no more responses, than this gets more whatever the others hold.
+    package var assuredBytesPerClient: Int { min(256 << 10, maxCallBytesPerLoop / 128, maxBufferedBytesPerLoop / 128) }
+
     // MARK: Streams and windows
 
     /// Open streams per connection, advertised in SETTINGS.
     package var maxConcurrentStreams: Int
-    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal share of them.
+    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal share of them, and a
+    /// client an eighth.
     package var maxStreamsPerLoop = 100_000
     /// Receive window of each stream in bytes.
     package var initialWindowBytes: Int
@@ -47,9 +58,12 @@ package struct RPCServerConfiguration: Sendable {
     /// A connection whose socket has accepted no output for this long is closed.
     package var stalledConnectionTimeout = TimeAmount.minutes(2)
 
-    // MARK: Turns (`ReadPacer`)
+    // MARK: Turns (`Scheduler`, `ReadPacer`)
 
-    /// How long the input of one connection may occupy the loop before it yields.
+    package var weights = ClientWeights()
+    /// Called for each request that was delayed or rejected, on its event loop.
+    package var throttled: (@Sendable (Throttling) -> Void)?
+    /// How long clients may occupy the loop before it polls its sockets again.
     package var quantum = TimeAmount.milliseconds(2)
     /// The time is checked after this many bytes of input.
     package var sliceBytes = 16 << 10

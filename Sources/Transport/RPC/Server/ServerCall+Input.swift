@@ -7,7 +7,7 @@ extension ServerCall {
         if isOpen, !reserve(chunk.count) { finish(.unauthenticatedLimit) }
         switch state.receiveData() {
         case .read:
-            connection?.consume(chunk.count, self)
+            if bodyPermit == nil { connection?.consume(chunk.count, self) }
         case .keep:
             unconsumedBytes += chunk.count
             append(chunk)
@@ -29,6 +29,11 @@ extension ServerCall {
         } else {
             append(chunk)
             used = parseAssembly(endsRequest: ends)
+        }
+        if !ends, state.phase.awaitsRequest, let length = announcedLength,
+            length > RPCServerConfiguration.largeMessageBytes
+        {
+            awaitBody(bytes: 5 + length)
         }
         perform(state.finishDelivery(hasRest: !assembly.isEmpty))
         return used > 0 || !isOpen
@@ -92,20 +97,23 @@ extension ServerCall {
     func append(_ bytes: UnsafeRawBufferPointer) {
         assembly.append(contentsOf: bytes)
         chargeAssembly()
+        if bodyPermit != nil { return }
         let own = connection?.partialBytes ?? assembly.count
         if own > loop.configuration.maxPartialBytesPerConnection || loop.exceedsPartialBytes(own: own) {
             finish(RPCStatus(.resourceExhausted, "grpc: too many bytes of incomplete request messages"))
         }
     }
 
+    /// The length of the first message in `assembly`; nil before its prefix is complete.
+    private var announcedLength: Int? {
+        assembly.count < 5 ? nil : assembly[1..<5].reduce(0) { $0 << 8 | Int($1) }
+    }
+
     private func parseAssembly(endsRequest: Bool) -> Int {
-        guard assembly.count >= 5 else { return 0 }
+        guard let length = announcedLength else { return 0 }
         // Large messages are usually incomplete here. Check the length before anything is moved.
-        if assembly[0] <= 1 {
-            let length =
-                Int(assembly[1]) << 24 | Int(assembly[2]) << 16 | Int(assembly[3]) << 8
-                | Int(assembly[4])
-            if length <= loop.configuration.maxReceiveMessageBytes, assembly.count < 5 + length { return 0 }
+        if assembly[0] <= 1, length <= loop.configuration.maxReceiveMessageBytes, assembly.count < 5 + length {
+            return 0
         }
         let taken = assembly
         assembly = []
@@ -147,6 +155,7 @@ extension ServerCall {
             }
             guard deliver(UnsafeRawBufferPointer(rebasing: bytes[offset + 5..<end]), flag: flag) else { return offset }
             offset = end
+            if offset < bytes.count, state.phase.takesMessages, !loop.scheduler.hasTime { yieldInput() }
         }
         return offset
     }
@@ -163,7 +172,11 @@ extension ServerCall {
     private func deliver(_ message: UnsafeRawBufferPointer, _ entry: RouteTable.Entry) {
         loop.statistics.messagesReceived[entry.method.rawValue] &+= 1
         loop.statistics.messageBytesIn &+= UInt64(message.count)
-        if let unary = entry.unary { unary(self, message) } else { handler?.received(message, self) }
+        if let unary = entry.unary { return unary(self, message) }
+        if keepsMessages, message.count > Self.smallResponseBytes, !hold(messageBytes: message.count) {
+            return finish(.tooMuchMemory)
+        }
+        handler?.received(message, self)
     }
 
     private func rejectUnauthenticated() -> Bool {

@@ -144,7 +144,7 @@ extension ServerCall {
         if outputCharge == 0 { progressAt = loop.now }
         outputCharge = charge
         connection?.bufferedBytes += change
-        loop.bufferedBytes += change
+        loop.chargeOutput(change, to: client)
     }
 
     func dropOutput() {

@@ -14,7 +14,7 @@ extension ServerCall {
 
     /// Takes a part of the body.
     func receivePage(_ chunk: UnsafeRawBufferPointer, _ connection: ServerConnection) {
-        connection.consume(chunk.count, self)
+        if bodyPermit == nil { connection.consume(chunk.count, self) }
         guard isOpen else { return }
         if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
             page?.rejectBody()
@@ -22,6 +22,10 @@ extension ServerCall {
             finish(.unauthenticatedLimit)
         } else {
             append(chunk)
+            // The stream's window opens by itself once half of it is used.
+            guard assembly.count >= FrameHeader.maxLength else { return }
+            let limit = loop.configuration.maxHTTPBodyBytes
+            awaitBody(bytes: min(limit, assembly.count + min(limit, stream.missingBytes ?? limit)))
         }
     }
 
@@ -40,6 +44,8 @@ extension ServerCall {
     /// Queues a part of the response's body. Without bytes, only its head is sent.
     func sendPage(_ bytes: ByteBuffer) {
         guard isOpen else { return }
+        // The response may be a stream without an end.
+        bodyPermit = nil
         bytes.withUnsafeReadableBytes { output.append(plain: $0) }
         sent()
     }

@@ -1,8 +1,8 @@
 // A unary response that is produced while the client reads it.
 
 extension ServerCall {
-    /// Whether the response can be sent in parts. Other transports than gRPC need whole messages.
-    package var takesParts: Bool { transport == nil }
+    /// Whether the response can be sent in parts.
+    package var takesParts: Bool { transport?.takesParts ?? true }
 
     /// Begins the one message of a unary call. Pass its bytes to ``send(part:)`` while the call ``isWritable``.
     ///
@@ -12,15 +12,16 @@ extension ServerCall {
     package func beginResponse(length: Int, holding heldBytes: Int) {
         guard canSend(length) else { return }
         partialResponse = PartialResponse(missingBytes: length, heldBytes: heldBytes)
-        output.beginMessage(length: length)
+        if transport == nil { output.beginMessage(length: length) } else { isCarriedInParts = true }
         sent()
     }
 
-    /// Queues the next bytes of the message without copying them. The last part completes the call with status OK.
+    /// Queues the next bytes of the message without copying them. A part ends between two fields, or after the length of one. The last
+    /// part completes the call with status OK.
     package func send(part: [UInt8]) {
         guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
         guard part.count <= missing else { return finish(.wrongLength) }
-        output.append(part: part)
+        if isCarriedInParts { output.append(message: part) } else { output.append(part: part) }
         partialResponse?.missingBytes -= part.count
         if part.count == missing { partialResponse = nil }
         sent()

@@ -21,6 +21,8 @@ extension ServerCall: FlushedConnection {
             }
         }
         call.formerPeer = peer
+        call.carriedShare = share
+        if let share { call.client = share.client }
         call.arrivedAt = loop.now
         let hasRoom = share.map(call.join) ?? true
         call.begin(entry, timeout: timeout, isGzip: false)
@@ -51,6 +53,9 @@ extension ServerCall: FlushedConnection {
     /// The client has sent its whole request.
     package func endCarriedRequest() { endRequest() }
 
+    /// Whether the call did not arrive as gRPC.
+    package var isCarried: Bool { transport != nil }
+
     /// The client has disconnected.
     package func cancel() {
         guard transport != nil else { return }
@@ -73,7 +78,15 @@ extension ServerCall: FlushedConnection {
 
     func flushMarked() {
         isMarked = false
+        carryOutput()
+    }
+
+    /// - Parameter hasTurn: whether the scheduler has chosen this call. It then passes on at least one message.
+    private func carryOutput(hasTurn: Bool = false) {
+        var hasTurn = hasTurn
         while output.count > 0, let transport, transport.isWritable {
+            // A transport may take long to convert a message.
+            guard exchange(&hasTurn, with: false) || loop.scheduler.mayRun else { return scheduleOutput() }
             var chunk = loop.takeScratch(ByteBufferAllocator())
             output.drain(5, into: &chunk)
             let length = chunk.getInteger(at: chunk.readerIndex + 1, as: UInt32.self) ?? 0
@@ -82,7 +95,7 @@ extension ServerCall: FlushedConnection {
             chargeOutput()
             progressAt = loop.now
             let notifiesHandler = state.sent(isLow: output.count < loop.configuration.writeBufferLowWaterBytes)
-            chunk.withUnsafeReadableBytes { transport.send($0) }
+            chunk.withUnsafeReadableBytes { isCarriedInParts ? transport.send(part: $0) : transport.send($0) }
             loop.returnScratch(chunk)
             if notifiesHandler, isOpen { handler?.writable(self) }
         }
@@ -92,5 +105,14 @@ extension ServerCall: FlushedConnection {
         let trailers = status.trailers + self.trailers
         closed()
         transport.finish(status, trailers: trailers)
+    }
+
+    private func scheduleOutput() {
+        if isOutputScheduled { return }
+        isOutputScheduled = true
+        loop.scheduler.add(to: flow) { [self] in
+            isOutputScheduled = false
+            carryOutput(hasTurn: true)
+        }
     }
 }

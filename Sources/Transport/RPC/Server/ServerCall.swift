@@ -56,9 +56,31 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Set if the call began on an unauthenticated connection. It stays after the call has closed.
     var reservation: Reservation?
 
+    /// Who pays for the call's time and memory.
+    var client: Client
+    /// Whether the call's own credentials have been checked. Until then it has the client of its connection.
+    var isIdentified = false
+    package var requestClass = RequestClass.normal
+    var isLarge = false
+    /// Whether the handler of a stream keeps its messages until the end. Long ones are then charged like a unary request.
+    package var keepsMessages = false
+    /// The share of the connection, for a call that did not arrive as gRPC.
+    var carriedShare: ClientShare?
+    /// What the call adds to `Client.callBytes`.
+    var heldBytes = 0
+    var bodyPermit: BodyPermit?
+    /// Whether a task of the scheduler will deliver the next messages, and pass the output to the `transport`.
+    var isInputScheduled = false
+    var isOutputScheduled = false
+    /// Whether the messages for the `transport` are the parts of one response.
+    var isCarriedInParts = false
+
     init(loop: ServerLoop) {
         self.loop = loop
+        client = loop.clients.member
     }
+
+    deinit { releaseHeldBytes() }
 
     // MARK: Properties for handlers
 
@@ -94,11 +116,13 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     }
 
     /// Whether the peer has read enough for another large response to be worth building.
-    package var hasRoom: Bool { connection?.hasRoom ?? true }
+    package var hasRoom: Bool { connection?.hasRoom ?? clientHasRoom }
 
     /// Calls `body` once when ``hasRoom`` is true again. Calls of one connection are served in order. If the connection
     /// ends first, `body` is not called.
-    package func whenRoom(_ body: @escaping () -> Void) { connection?.waitForRoom(body) }
+    package func whenRoom(_ body: @escaping () -> Void) {
+        if let connection { connection.waitForRoom(body) } else { whenClientHasRoom(body) }
+    }
 
     /// The value of `:authority`: the host that the client wants to reach.
     package var authority: String? { metadata.string(":authority") }
@@ -150,6 +174,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// The stream is gone. Runs once per stream.
     func closed() {
         loop.disarm(self)
+        loop.stopWaitingForRoom(self)
         let wasAnswered = state.close()
         if !wasAnswered {
             noteDuration(.cancelled)
@@ -184,5 +209,11 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         if !trailers.isEmpty { trailers = [] }
         if formerPeer != nil { formerPeer = nil }
         if reservation != nil { reservation = nil }
+        releaseHeldBytes()
+        if bodyPermit != nil { bodyPermit = nil }
+        isIdentified = false
+        isLarge = false
+        keepsMessages = false
+        requestClass = .normal
     }
 }

@@ -125,6 +125,7 @@ extension ServerConnection {
         releaseStreams()
         becameWritable = []
         waitingForRoom.removeAll()
+        loop.stopWaitingForRoom(self)
         loop.remove(self)
     }
 }

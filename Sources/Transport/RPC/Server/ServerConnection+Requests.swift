@@ -47,6 +47,8 @@ extension ServerConnection {
     private func open(_ stream: Int32) -> ServerCall {
         let call = shared.calls.take() ?? ServerCall(loop: loop)
         call.connection = self
+        call.client = share.client
+        share.client.streams += 1
         call.stream = StreamState(id: stream)
         call.arrivedAt = loop.now
         streams.add(call, id: stream)
@@ -76,7 +78,7 @@ extension ServerConnection {
         guard call.join(share) else {
             return reject(call, .unauthenticatedLimit, httpStatus: head.pagePath == nil ? 200 : 429)
         }
-        if loop.exceedsStreams(own: streams.count) {
+        if loop.exceedsStreams(own: streams.count, of: call.client) {
             return reject(call, RPCStatus(.resourceExhausted, "grpc: too many open streams"))
         }
         if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
@@ -194,6 +196,13 @@ extension ServerConnection {
         wantFlush()
     }
 
+    /// Lets the peer send `count` more bytes on a stream.
+    func openWindow(of call: ServerCall, by count: Int) {
+        call.stream.window.open(by: count)
+        control.writeWindowUpdate(stream: call.stream.id, increment: count)
+        wantFlush()
+    }
+
     /// A call has decompressed a message.
     func inflated(_ count: Int, from received: Int) {
         do throws(Violation) { try peerGuard.inflated(count, from: received, now: loop.now) } catch { violate(error) }
@@ -215,6 +224,7 @@ extension ServerConnection {
         reference._withUnsafeGuaranteedRef { call in
             metadataBytes -= call.stream.metadataBytes
             loop.metadataBytes -= call.stream.metadataBytes
+            call.client.streams -= 1
             call.closed()
         }
         shared.calls.giveBack(reference)

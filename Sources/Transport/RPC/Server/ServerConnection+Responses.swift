@@ -18,6 +18,7 @@ extension ServerConnection {
 
     var isOverBuffered: Bool {
         bufferedBytes > loop.configuration.maxBufferedBytesPerConnection
+            || (share.client.bufferedBytes > loop.configuration.maxBufferedBytesPerLoop)
             || (loop.bufferedBytes > loop.configuration.maxBufferedBytesPerLoop
                 && bufferedBytes > loop.configuration.writeBufferHighWaterBytes)
     }
@@ -26,12 +27,12 @@ extension ServerConnection {
     /// have already been begun.
     var hasRoom: Bool {
         bufferedBytes <= loop.configuration.maxBufferedBytesPerConnection / 2
-            && (loop.bufferedBytes <= loop.configuration.maxBufferedBytesPerLoop / 2
-                || bufferedBytes <= loop.configuration.writeBufferHighWaterBytes)
+            && loop.hasRoom(for: share.client, isIdle: bufferedBytes == 0)
     }
 
     func waitForRoom(_ body: @escaping () -> Void) {
         waitingForRoom.append(body)
+        watchRoom()
         // Calls that have ended stay in the queue until there is room. A peer can only fill it by cancelling many calls
         // without reading.
         if waitingForRoom.count > Self.maxWaitingForRoom {
@@ -42,6 +43,12 @@ extension ServerConnection {
 
     func notifyOfRoom() {
         while !waitingForRoom.isEmpty, hasRoom { waitingForRoom.removeFirst()() }
+        if !waitingForRoom.isEmpty { watchRoom() }
+    }
+
+    /// Other connections of the client may make the room.
+    private func watchRoom() {
+        if isTalking { loop.waitForRoom(self, until: { [self] in hasRoom }, then: notifyOfRoom) }
     }
 
     // MARK: Queues

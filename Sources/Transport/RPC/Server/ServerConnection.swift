@@ -89,6 +89,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     var waitingForRoom = CircularBuffer<() -> Void>()
     private var isFlushing = false
     private var isMarked = false
+    private var isFlushScheduled = false
     private var isSocketWritable = true
 
     // Times for the limits.
@@ -233,12 +234,26 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         flushOutput()
     }
 
-    private func flushOutput() {
+    /// Leaves bulk output to a turn of the client, if the loop has no time for it now.
+    private func postponesOutput() -> Bool {
+        guard bufferedBytes > RPCServerConfiguration.largeMessageBytes, !loop.scheduler.mayRun else { return false }
+        if isFlushScheduled { return true }
+        isFlushScheduled = true
+        loop.scheduler.add(to: share.flow) { [self] in
+            isFlushScheduled = false
+            flushOutput(hasTurn: true)
+        }
+        return true
+    }
+
+    /// - Parameter hasTurn: whether the scheduler has chosen this connection. It then writes at least one chunk.
+    private func flushOutput(hasTurn: Bool = false) {
         guard !isFlushing, !isReading, let context, isTalking else { return }
         if violation != nil { return endForViolation(context) }
         guard isSocketWritable else { return }
         isFlushing = true
-        while hasOutput, isSocketWritable, isTalking {
+        var hasTurn = hasTurn
+        while hasOutput, isSocketWritable, isTalking, exchange(&hasTurn, with: false) || !postponesOutput() {
             var out = loop.takeScratch(context.channel.allocator)
             collectOutput(&out)
             loop.returnScratch(out)

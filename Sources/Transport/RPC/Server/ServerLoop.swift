@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
 /// each iteration, when connections write their output.
@@ -42,7 +43,15 @@ package final class ServerLoop: @unchecked Sendable {
     var metadataBytes = 0
 
     let unauthenticatedMemory: UnauthenticatedMemory
-    let runQueue: RunQueue
+    /// The memory of the requests of all clients.
+    let callBytes = Atomic(0)
+    /// The memory of large requests.
+    let bodies: FairSemaphore
+    let clients: ClientTable
+    package private(set) lazy var scheduler = Scheduler(self)
+    var roomWaiters: [ObjectIdentifier: RoomWaiter] = [:]
+    var isRoomCheckScheduled = false
+    private let isClosed = Atomic(false)
 
     private var wheel: DeadlineWheel
     private var scheduledSweep: (at: NIODeadline, task: Scheduled<Void>)?
@@ -63,17 +72,23 @@ package final class ServerLoop: @unchecked Sendable {
         unauthenticatedMemory: UnauthenticatedMemory = UnauthenticatedMemory()
     ) {
         self.unauthenticatedMemory = unauthenticatedMemory
-        runQueue = RunQueue(eventLoop)
+        clients = ClientTable(configuration.weights)
+        bodies = FairSemaphore(
+            sharedLimit: configuration.maxBodyBytesPerLoop / 2, assuredAmount: configuration.maxHTTPBodyBytes,
+            assuredLimit: max(configuration.maxBodyBytesPerLoop / 2, 3 * configuration.maxHTTPBodyBytes))
         self.eventLoop = eventLoop
         self.index = index
         self.configuration = configuration
         wheel = DeadlineWheel(now: .now())
     }
 
-    /// Makes room for the counters of methods 0 to `methodCount` − 1.
+    /// Whether all connections are closed for good. Any thread may read this.
+    var hasClosed: Bool { isClosed.load(ordering: .relaxed) }
+
     /// Stops a debug build on any other thread.
     @inline(__always) package func assertOwner() { eventLoop.assertInEventLoop() }
 
+    /// Makes room for the counters of methods 0 to `methodCount` − 1.
     func countMethods(_ methodCount: Int) {
         statistics = ServerStatistics(methodCount: methodCount)
     }
@@ -86,8 +101,9 @@ package final class ServerLoop: @unchecked Sendable {
     }
 
     /// Whether a connection with `own` open streams must end one.
-    func exceedsStreams(own: Int) -> Bool {
+    func exceedsStreams(own: Int, of client: Client) -> Bool {
         exceedsShare(own: own, total: statistics.streamsOpen, limit: configuration.maxStreamsPerLoop)
+            && client.streams > configuration.maxStreamsPerLoop / 8
     }
 
     /// A limit of the loop stops only connections that use more than an equal share of it.
@@ -265,6 +281,7 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Closes every connection, and releases the state of the services, which usually refers back to this loop.
     func closeAll() {
+        isClosed.store(true, ordering: .relaxed)
         for connection in Array(connections.values) { connection.closeNow() }
         userState = nil
         loginPolicy = nil

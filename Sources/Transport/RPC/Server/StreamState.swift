@@ -21,6 +21,8 @@ struct StreamState {
     /// setting changes no stream.
     var credit = 0
     var window = ReceiveWindow()
+    /// Whether `window` has room for a burst of messages.
+    var isWidened = false
     /// What the call's metadata adds to `ServerConnection.metadataBytes`.
     var metadataBytes = 0
     /// Bytes that `content-length` has announced and that have not arrived; nil without that header.

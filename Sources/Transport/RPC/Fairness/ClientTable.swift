@@ -1,0 +1,38 @@
+/// The clients of one event loop. Only that loop may use it.
+final class ClientTable {
+    /// The member itself: its timers, and the delivery of events.
+    let member = Client(name: "member")
+
+    private let weights: ClientWeights
+    private var clients: [String: Client] = [:]
+    private var purgeThreshold = ClientTable.minPurgeThreshold
+
+    private static let minPurgeThreshold = 64
+
+    init(_ weights: ClientWeights) { self.weights = weights }
+
+    func client(at address: PeerAddress) -> Client { client(named: "address:\(address.host)", user: nil) }
+
+    func client(user: String, roles: [String]) -> Client {
+        let client = client(named: "user:\(user)", user: user)
+        client.roles = roles
+        client.weight = weights.weight(of: user, roles)
+        return client
+    }
+
+    private func client(named name: String, user: String?) -> Client {
+        if let known = clients[name] { return known }
+        if clients.count >= purgeThreshold { forgetUnused() }
+        let client = Client(name: name, user: user)
+        clients[name] = client
+        return client
+    }
+
+    private func forgetUnused() {
+        for name in Array(clients.keys) {
+            var client = clients.removeValue(forKey: name)
+            if !isKnownUniquelyReferenced(&client) { clients[name] = client }
+        }
+        purgeThreshold = max(Self.minPurgeThreshold, 2 * clients.count)
+    }
+}

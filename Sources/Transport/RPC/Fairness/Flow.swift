@@ -1,0 +1,101 @@
+// The units between which an overloaded member divides its resources, as in Kubernetes' API Priority and Fairness.
+
+import Synchronization
+
+/// A user, or an address without one, with all its connections to one event loop.
+///
+/// Unchecked: the event loop is the owner of the variables. A call can end on any thread, so `callBytes` is atomic.
+package final class Client: @unchecked Sendable {
+    /// For metrics and the log: `user:alice` or `address:192.0.2.1`.
+    package let name: String
+    /// Nil for an address.
+    let user: String?
+    /// The roles from which `weight` follows.
+    var roles: [String] = []
+    var weight = 1.0
+    /// The memory of its requests.
+    let callBytes = Atomic(0)
+    /// Its unsent responses.
+    var bufferedBytes = 0
+    /// Its open HTTP/2 streams.
+    var streams = 0
+
+    init(name: String, user: String? = nil) {
+        self.name = name
+        self.user = user
+    }
+}
+
+/// A kind of requests that has its own queues.
+package final class RequestClass: Sendable {
+    /// What keeps a cluster alive. It has a weight instead of strict priority, because any client can send such requests.
+    package static let critical = RequestClass("critical", weight: 16)
+    package static let high = RequestClass("high", weight: 4)
+    package static let normal = RequestClass("normal", weight: 1)
+    package static let low = RequestClass("low", weight: 0.25)
+    /// Reading and writing sockets. So a client's queued requests do not keep its next, critical one from being read.
+    static let transfer = RequestClass("transfer", weight: 1)
+
+    /// The classes from which a plugin can choose.
+    package static let ofPlugins = [high, normal, low]
+
+    package let name: String
+    package let weight: Double
+
+    package init(_ name: String, weight: Double) {
+        self.name = name
+        self.weight = weight
+    }
+}
+
+/// The requests of one client in one class. They are served in order. Large requests are a flow of their own, so that small
+/// ones can pass them.
+package struct Flow: Hashable, Sendable {
+    package let client: Client
+    package let requestClass: RequestClass
+    package var isLarge = false
+
+    package var weight: Double { client.weight * requestClass.weight }
+
+    package static func == (left: Flow, right: Flow) -> Bool {
+        left.client === right.client && left.requestClass === right.requestClass && left.isLarge == right.isLarge
+    }
+
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(UInt(bitPattern: ObjectIdentifier(client)) ^ UInt(bitPattern: ObjectIdentifier(requestClass)))
+    }
+}
+
+/// The weights that an operator gives to clients. All others have the weight 1.
+package struct ClientWeights: Sendable {
+    package var users: [String: Double] = [:]
+    package var roles: [String: Double] = [:]
+
+    package init() {}
+
+    /// The user's own weight, or else the highest of its roles.
+    func weight(of user: String, _ userRoles: [String]) -> Double {
+        users[user] ?? userRoles.compactMap { roles[$0] }.max() ?? 1
+    }
+}
+
+/// A request was delayed or rejected, so that other clients get their share.
+package struct Throttling: Sendable {
+    /// What was scarce.
+    package enum Resource: String, CaseIterable, Sendable {
+        /// The time of an event loop.
+        case time
+        case memory
+        /// Room for entries on their way through the log.
+        case log
+        /// The thread for long reads.
+        case reads
+        /// The work that one request may cause.
+        case work
+    }
+
+    package var flow: Flow
+    package var resource: Resource
+    /// Nil if the request was rejected.
+    package var delay: Duration?
+}

@@ -1,0 +1,110 @@
+// The decisions of an overloaded member that need no node.
+
+import Foundation
+import Logging
+import MoonraftMetrics
+import MoonraftWire
+import NIOCore
+import Testing
+
+@testable import MoonraftAPI
+@testable import MoonraftRPC
+
+@Suite struct WindowControllerTests {
+    private var window = WindowController(maxBytes: 8 << 20)
+    private var now = NIODeadline.uptimeNanoseconds(0)
+
+    private mutating func apply(entries: Int, milliseconds: Int64, isFull: Bool = true) {
+        let proposedAt = now
+        now = now + .milliseconds(milliseconds)
+        for _ in 0..<entries { window.applied(cost: 1 << 20, proposedAt: proposedAt, now: now, isFull: isFull) }
+    }
+
+    @Test(arguments: [2, 200] as [Int64]) mutating func itGrowsWhileLatencyStaysAsItIs(milliseconds: Int64) {
+        apply(entries: 100, milliseconds: milliseconds)
+        #expect(window.bytes == 8 << 20)
+    }
+
+    @Test mutating func itHalvesOnceForAllEntriesThatWereLateTogether() {
+        apply(entries: 100, milliseconds: 2)
+        apply(entries: 8, milliseconds: 50)
+        #expect(window.bytes == 4 << 20)
+        for _ in 0..<10 { apply(entries: 1, milliseconds: 50) }
+        #expect(window.bytes == WindowController.minBytes)
+    }
+
+    @Test mutating func itShrinksWhileNothingWaitsForIt() {
+        apply(entries: 100, milliseconds: 2)
+        apply(entries: 200, milliseconds: 2, isFull: false)
+        #expect(window.bytes == WindowController.minBytes)
+    }
+}
+
+@Suite struct RequestClassifierTests {
+    private let classifier = RequestClassifier(prefixWeights: ["/a/": 2, "/a/b/": 4, "/low/": 0.5])
+
+    private func name(_ method: MoonraftAPI.Method, _ message: [UInt8] = []) -> String {
+        message.withUnsafeBytes { classifier.requestClass(method, $0).name }
+    }
+
+    @Test func theLongestPrefixCountsAndATransactionHasItsLowestClass() {
+        #expect(["/a/x", "/a/b/x", "/b"].map { name(.put, Encoded.put($0)) } == ["/a/", "/a/b/", "normal"])
+        #expect(name(.txn, Encoded.txn(putting: ["/a/b/x", "/low/x"], "v")) == "/low/")
+        #expect(name(.txn, Encoded.txn(putting: ["/a/b/x", "/b"], "v")) == "normal")
+    }
+
+    @Test func releasingALockIsCriticalButDeletingARangeIsNot() {
+        var delete = Etcdserverpb_DeleteRangeRequest.with { $0.key = Data("/lock/1".utf8) }
+        func txn() -> [UInt8] {
+            Etcdserverpb_TxnRequest.with { $0.success = [.with { $0.requestDeleteRange = delete }] }.encoded
+        }
+        #expect([name(.deleteRange, delete.encoded), name(.txn, txn())] == ["critical", "critical"])
+        delete.rangeEnd = Data("/lock/2".utf8)
+        #expect([name(.deleteRange, delete.encoded), name(.txn, txn())] == ["normal", "normal"])
+    }
+
+    @Test func leasesHealthAndAdministrationAreCritical() {
+        #expect(
+            Set(
+                [.leaseKeepAlive, .leaseRevoke, .unlock, .status, .alarm, .healthCheck, .memberRemove].map { name($0) })
+                == ["critical"])
+    }
+
+    @Test func aMalformedRequestIsNormal() { #expect(name(.txn, [0x12, 0x7F]) == "normal") }
+}
+
+@Test func clientsBeyondTheLimitOfSeriesAreCountedTogether() {
+    let report = ThrottlingReport(Logger(label: "") { _ in SwiftLogNoOpLogHandler() })
+    for number in 0..<ThrottlingReport.maxSeries + 50 {
+        report.note(
+            Throttling(flow: Flow(client: Client(name: "user:\(number)"), requestClass: .normal), resource: .memory))
+    }
+    var out = Exposition(capacity: 0)
+    report.write(to: &out)
+    let lines = String(decoding: out.bytes, as: UTF8.self).split(separator: "\n").filter {
+        $0.hasPrefix("moonraft_client_rejections")
+    }
+    #expect(lines.count == ThrottlingReport.maxSeries + 1)
+    #expect(lines.contains { $0.contains("other") && $0.hasSuffix(" 50") })
+}
+
+@Test func aWriteWhoseClientGivesUpWhileItWaitsForTheWindowIsNotProposed() throws {
+    try withNode { served in
+        // A query of unknown cost fills the window.
+        let granted = try served.onLoop { loop in
+            var held: ProposalWindow.Slot?
+            loop.context.proposals.waitForQuery(of: .withoutClient(Method.put.id, on: loop.context.loop)) {
+                held = try? $0.get()
+            }
+            return held
+        }
+        let slot = try #require(granted)
+        let call = try InProcessCall(served, .put, Encoded.put("abandoned", String(repeating: "v", count: 600_000)))
+        #expect(eventually { (try? served.onLoop { $0.context.waitingWriteBytes > 0 }) == true })
+        try call.cancel()
+        #expect(served.write("small") == .ok)
+        try served.onLoop { $0.context.proposals.release(slot) }
+        #expect(served.write("later") == .ok)
+        #expect(try served.read("abandoned") == nil)
+    }
+}
