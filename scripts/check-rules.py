@@ -18,10 +18,11 @@ HAND_WRITTEN_PROTOBUF = {
         Core/KVCodec/ Core/MVCC/ ApplyKV ApplyTxn ApplyLease TxnReader RequestCheck Caller Command Command+Builders Decoding
         NumberFields Lease StoredState Additions/ Requirements/ API/Messages/ API/Watches/ API/Reads/ RequestOps
         RequestOps+Transactions AuditTrail+Effects KeepAliveStream LeaseService ProcedureService PolicyStoreView
-        RequirementFunctions""",
+        RequirementFunctions RequestClassifier""",
     "every record of a database passes here, without a copy": """
         ImportStep ImportTarget SourceChanges RangeStreamCall SnapshotWorker""",
     "it must decode the client's bytes exactly as a real write does": "DryRunCall",
+    "it converts a message that has not arrived as a whole": "PartialJSON",
     "members compare a hash of these bytes": "StateHash UsersAndRoles AuthState+Storage",
     "the simulator must not share a codec with the code that it checks": "Simulation/",
 }

@@ -81,11 +81,7 @@ final class RunningNode {
         serving.queryPeers = { wiring.queryAll($0) }
         let backups = ScheduledBackups(settings, node, peers)
         self.backups = backups
-        serving.otherMetrics = { [tls, peerTLS, memory = options.memory] out in
-            out.single(
-                "moonraft_memory_budget_bytes", .gauge,
-                "The memory from which the member sizes its queues (limits.memory).",
-                Double(memory.bytes))
+        serving.otherMetrics = { [tls, peerTLS] out in
             backups?.writeMetrics(to: &out)
             TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
             tls?.writeMetrics(to: &out)

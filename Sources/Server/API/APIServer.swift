@@ -40,6 +40,10 @@ package final class APIServer: Sendable {
         let throttling = ThrottlingReport(logger)
         var options = options
         options.otherMetrics = { [others = options.otherMetrics] out in
+            out.single(
+                "moonraft_memory_budget_bytes", .gauge,
+                "The memory from which the member sizes its queues (limits.memory).",
+                Double(node.options.memory.bytes))
             throttling.write(to: &out)
             others(&out)
         }

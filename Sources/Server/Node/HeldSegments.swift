@@ -4,12 +4,13 @@ import MoonraftDisk
 /// Keeps the files of the log open while some of them are deleted.
 ///
 /// A file system frees the blocks of a file with its last descriptor. That takes up to 0.1 s for each segment, and no entry can
-/// be written on the same thread meanwhile. So another thread closes them.
+/// be written on the same thread meanwhile. So another thread frees them, a little at a time: a disk that discards
+/// many blocks at once stalls too.
 struct HeldSegments: ~Copyable {
     /// Further segments are freed at once.
     private static let maxFiles = 64
-    /// Between two files, the disk is left to the log.
-    private static let pauseMicroseconds: UInt32 = 20_000
+    private static let stepBytes = 2 << 20
+    private static let pauseMicroseconds: UInt32 = 10_000
 
     private let descriptors: [Int32]
 
@@ -31,10 +32,17 @@ struct HeldSegments: ~Copyable {
         }
         guard !deleted.isEmpty else { return }
         OwnedThread(name: "release") { [deleted] in
-            for descriptor in deleted {
-                close(descriptor)
-                usleep(Self.pauseMicroseconds)
-            }
+            for descriptor in deleted { Self.free(descriptor) }
         }.detach()
+    }
+
+    /// The log has synced the directory, so no crash brings the shortened file back.
+    private static func free(_ descriptor: Int32) {
+        var size = lseek(descriptor, 0, SEEK_END)
+        while size > stepBytes, truncate("/proc/self/fd/\(descriptor)", size - stepBytes) == 0 {
+            size -= stepBytes
+            usleep(pauseMicroseconds)
+        }
+        close(descriptor)
     }
 }

@@ -75,7 +75,10 @@ final class ConcurrencyReads {
             keysLeft -= Self.lookupCost
             job()
         }
-        schedule()
+        guard keysLeft <= 0, !isScheduled else { return schedule() }
+        // The loop serves its other clients before the next round.
+        isScheduled = true
+        context.loop.scheduler.add(to: context.loop.ownFlow) { [weak self] in self?.round() }
     }
 
     private func read(_ range: [UInt8], _ then: @escaping (Outcome) -> Void) {

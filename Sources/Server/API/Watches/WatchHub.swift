@@ -23,6 +23,8 @@ final class WatchHub {
     private let behind = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
     private var behindEntries: [ObjectIdentifier: (watcher: Watcher, token: WatcherToken)] = [:]
     private var memory: MemoryShares
+    /// Stalled watchers whose streams have become writable.
+    private var resuming: Deque<Watcher> = []
     private var syncedCount = 0
     private var subscriber: EventSubscriber?
     private var isActive = false
@@ -53,6 +55,7 @@ final class WatchHub {
     /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
+    private static let resumedPerPass = 500
     /// The approximate memory of a watcher without its keys.
     private static let watcherBytes = 256
     private static let deliveryQuantum = TimeAmount.milliseconds(2)
@@ -134,8 +137,19 @@ final class WatchHub {
 
     /// Called when a stream is writable again, with its stalled watchers.
     func resume(_ stalled: [Watcher]) {
-        for watcher in stalled where watcher.state == .stalled { move(watcher, to: .unsynced) }
-        if !behindEntries.isEmpty { schedulePass() }
+        resuming += stalled
+        if hasPassWork { schedulePass() }
+    }
+
+    private var hasPassWork: Bool { !behindEntries.isEmpty || !resuming.isEmpty }
+
+    /// Lets some of the stalled watchers catch up. If all did at once, a step would visit all, and most would stall again.
+    private func resumeSome() {
+        for _ in 0..<Self.resumedPerPass {
+            guard let watcher = resuming.popFirst() else { return resuming = [] }
+            guard watcher.state == .stalled else { continue }
+            if watcher.stream.takesEvents() { move(watcher, to: .unsynced) } else { watcher.stream.stalled(watcher) }
+        }
     }
 
     private func activate() {
@@ -300,16 +314,15 @@ final class WatchHub {
     private func schedulePass() {
         guard !isPassScheduled else { return }
         isPassScheduled = true
-        let loop = context.loop
-        loop.eventLoop.assumeIsolated().execute { [weak self] in
-            loop.batch { loop.scheduler.mayRun ? self?.pass() : loop.scheduler.add(to: loop.ownFlow) { self?.pass() } }
-        }
+        context.loop.scheduler.add(to: context.loop.ownFlow) { [weak self] in self?.pass() }
     }
 
     /// Reads one step of history for all unsynced watchers together. Clients take turns: it begins with the oldest
     /// watcher of one client whose stream takes events. Reading for the others would be in vain, so they wait for `resume`.
     private func pass() {
         isPassScheduled = false
+        resumeSome()
+        if !resuming.isEmpty { schedulePass() }
         guard let from = nextRevisionToRead() else { return joinCaughtUp() }
         do throws(MVCCError) {
             var batches: [EventBatch] = []
@@ -333,7 +346,7 @@ final class WatchHub {
             }
         }
         joinCaughtUp()
-        if !behindEntries.isEmpty { schedulePass() }
+        if hasPassWork { schedulePass() }
     }
 
     private func nextRevisionToRead() -> Int64? {

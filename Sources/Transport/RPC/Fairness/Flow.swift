@@ -1,5 +1,6 @@
 // The units between which an overloaded member divides its resources, as in Kubernetes' API Priority and Fairness.
 
+import MoonraftBase
 import Synchronization
 
 /// A user, or an address without one, with all its connections to one event loop.
@@ -16,9 +17,10 @@ package final class Client: @unchecked Sendable {
     /// The memory of its requests.
     let callBytes = Atomic(0)
     /// Its unsent responses.
-    var bufferedBytes = 0
+    var bufferedBytes = 0 { willSet { owner.assertCurrent() } }
     /// Its open HTTP/2 streams.
-    var streams = 0
+    var streams = 0 { willSet { owner.assertCurrent() } }
+    private let owner = ThreadOwner()
 
     init(name: String, user: String? = nil) {
         self.name = name
