@@ -3,6 +3,7 @@
 import Foundation
 import Logging
 import MoonraftMetrics
+import MoonraftStateMachine
 import MoonraftWire
 import NIOCore
 import Testing
@@ -90,13 +91,9 @@ import Testing
 
 @Test func aWriteWhoseClientGivesUpWhileItWaitsForTheWindowIsNotProposed() throws {
     try withNode { served in
-        // A query of unknown cost fills the window.
+        let large = Command.encode(kind: .put, body: Encoded.put("large", String(repeating: "v", count: 600_000)))
         let granted = try served.onLoop { loop in
-            var held: ProposalWindow.Slot?
-            loop.context.proposals.waitForQuery(of: .withoutClient(Method.put.id, on: loop.context.loop)) {
-                held = try? $0.get()
-            }
-            return held
+            try? loop.context.proposals.admit(large, for: .withoutClient(Method.put.id, on: loop.context.loop))?.get()
         }
         let slot = try #require(granted)
         let call = try InProcessCall(served, .put, Encoded.put("abandoned", String(repeating: "v", count: 600_000)))

@@ -160,6 +160,7 @@ extension RPCServerConfiguration {
         maxMetadataBytesPerLoop = memory.metadata / loops
         assuredMetadataBytesPerConnection = min(assuredMetadataBytesPerConnection, maxMetadataBytesPerLoop / 256)
         maxBufferedBytesPerLoop = memory.unreadResponses / loops
+        overdraftBytes = 16 << 20
         maxStreamsPerLoop = min(maxStreamsPerLoop, memory.streams / loops)
     }
 }

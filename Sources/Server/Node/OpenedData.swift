@@ -108,8 +108,9 @@ struct OpenedData {
         raft.electionTicks = options.replica.electionTicks
         raft.preVote = options.preVote
         raft.maxRetainedEntries = Int(clamping: options.replica.catchUpEntries)
-        raft.maxRetainedBytes = options.memory.retainedEntries
-        raft.maxInflightBytes = options.memory.retainedEntries / 2
+        // A few of the largest entries must not cost a follower a snapshot.
+        raft.maxRetainedBytes = max(options.memory.retainedEntries, 4 * options.maxEntryBytes)
+        raft.maxInflightBytes = raft.maxRetainedBytes / 2
         raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, options.memory.maxBacklog)
         raft.maxEntryBytes = min(options.maxEntryBytes, options.wal.maxEntryBytes)
         let member = Member(

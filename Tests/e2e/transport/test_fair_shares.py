@@ -140,7 +140,7 @@ def test_a_sort_of_deleted_keys_and_a_watch_of_their_values_would_not_fit_either
     assert "limits.memory" in failure(noisy.prefix, b"/gone/", revision=deleted - 1, sort_order="ASCEND", sort_target="VALUE")[1]
     with noisy.watch() as stream:
         stream.open(b"/gone/", prefix_end(b"/gone/"), start_revision=deleted, prev_kv=True)
-        assert "watch without prev_kv" in str(stream.ended())
+        assert "watch without prev_kv" in stream.next().cancel_reason
 
 
 def test_the_client_whose_watchers_fill_their_memory_is_rejected_and_the_others_are_not(noisy, steady):

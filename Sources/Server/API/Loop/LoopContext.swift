@@ -115,6 +115,10 @@ final class LoopContext {
         func admitted(_ outcome: ProposalWindow.Outcome) {
             switch outcome {
             case .failure(let status): rejected(status)
+            // Its client may have proclaimed a newer value by now. Other calls must still remove their keys.
+            case .success(let slot) where Method(call) == .proclaim && !call.isWanted():
+                proposals.release(slot)
+                rejected(.abandoned)
             case .success(let slot):
                 let query = PendingQuery(loopIndex: loop.index) { [proposals] response in
                     proposals.release(slot, after: response)

@@ -120,9 +120,9 @@ final class ProposalWindow {
         }
     }
 
-    /// The same for a query of unknown cost. It counts like a large entry.
+    /// The same for a query of unknown cost. A client is assured of four at a time.
     func waitForQuery(of call: ServerCall, then body: @escaping (Outcome) -> Void) {
-        wait(for: 4 * Self.assuredBytes, call, then: body)
+        wait(for: Self.assuredBytes / 4, call, then: body)
     }
 
     /// - Parameter response: nil if nothing was proposed.
@@ -163,8 +163,9 @@ final class ProposalWindow {
     private func wait(for cost: Int, _ call: ServerCall, then body: @escaping (Outcome) -> Void) {
         let flow = call.flow
         let since = loop.now
-        room.wait(for: cost, in: flow, now: since) { [loop] permit in
-            guard let permit else {
+        room.wait(for: cost, in: flow, now: since) { [self] permit in
+            guard let permit, loop.now - since < TimeAmount(node.options.replica.requestTimeout) else {
+                if let permit { room.release(permit) }
                 call.noteRejection(for: .log)
                 return body(.failure(.tooManyRequests))
             }

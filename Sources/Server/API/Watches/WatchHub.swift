@@ -249,9 +249,11 @@ final class WatchHub {
         }
     }
 
-    /// Ends the stream of a watcher that needs a damaged record, or too much memory. A client can resume it on another member.
+    /// Ends the stream of a watcher that needs a damaged record. A client can resume it on another member. A watcher that
+    /// needs too much memory would fail there too, so it is cancelled alone.
     private func fail(_ watcher: Watcher, _ error: RPCStatus) {
         let stream = watcher.stream
+        if error.reason == .tooCostly { return stream.cancel(watcher, error) }
         remove(watcher)
         stream.fail(context.shown(error))
     }

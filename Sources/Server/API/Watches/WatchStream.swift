@@ -235,16 +235,20 @@ final class WatchStream: CallHandler, WatcherStream {
     func fail(_ status: RPCStatus) { call.finish(status) }
 
     func rejected(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus) {
-        watchers[watcher.id] = nil
-        stalledWatchers.removeAll { $0 === watcher }
-        hub.remove(watcher)
         path.logDenial(
             call, .watch, key: key, rangeEnd: rangeEnd, watcher.caller?.user,
             rule: "the user has lost permission for this watch, or its session has ended")
+        cancel(watcher, status)
+    }
+
+    func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
+        guard watchers.removeValue(forKey: watcher.id) != nil else { return }
+        stalledWatchers.removeAll { $0 === watcher }
+        hub.remove(watcher)
         respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
-            writer.string(6, status.description)
+            writer.string(6, reason.description)
         }
     }
 

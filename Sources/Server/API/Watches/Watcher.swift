@@ -69,6 +69,8 @@ protocol WatcherStream: AnyObject {
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
+    /// Ends one watcher, and tells the client why.
+    func cancel(_ watcher: Watcher, _ reason: RPCStatus)
     /// Ends the stream with all of its watchers.
     func fail(_ status: RPCStatus)
     /// Called when a watcher still needs events from before `revision`, which have been compacted.

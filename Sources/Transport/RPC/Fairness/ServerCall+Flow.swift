@@ -84,6 +84,8 @@ extension ServerCall {
     /// - Returns: false if the client holds too much already. Reject the call then.
     package func hold(messageBytes: Int) -> Bool {
         if messageBytes > RPCServerConfiguration.largeMessageBytes { isLarge = true }
+        // The HTTP request that carries a large message has its permit.
+        if isLarge, isCarried { return hold(RPCServerConfiguration.largeMessageBytes) }
         guard let permit = bodyPermit, permit.isGranted else { return hold(messageBytes + Self.overheadBytes) }
         releaseHeldBytes()
         // A compressed message has grown.

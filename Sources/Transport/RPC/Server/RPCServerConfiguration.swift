@@ -53,6 +53,9 @@ package struct RPCServerConfiguration: Sendable {
     package var maxBufferedBytesPerConnection: Int
     /// The same for all connections of one loop.
     package var maxBufferedBytesPerLoop = 512 << 20
+    /// How far that limit may be exceeded before a response that is already built is replaced. Its write has happened by then,
+    /// and a few large reads can fill a small limit.
+    package var overdraftBytes = 0
     /// A stream that has sent none of its pending bytes for this long is reset.
     package var stalledStreamTimeout = TimeAmount.minutes(5)
     /// A connection whose socket has accepted no output for this long is closed.

@@ -17,10 +17,9 @@ extension ServerConnection {
     // MARK: Room for responses
 
     var isOverBuffered: Bool {
-        bufferedBytes > loop.configuration.maxBufferedBytesPerConnection
-            || (share.client.bufferedBytes > loop.configuration.maxBufferedBytesPerLoop)
-            || (loop.bufferedBytes > loop.configuration.maxBufferedBytesPerLoop
-                && bufferedBytes > loop.configuration.writeBufferHighWaterBytes)
+        let limit = loop.configuration.maxBufferedBytesPerLoop + loop.configuration.overdraftBytes
+        return bufferedBytes > loop.configuration.maxBufferedBytesPerConnection || share.client.bufferedBytes > limit
+            || (loop.bufferedBytes > limit && bufferedBytes > loop.configuration.writeBufferHighWaterBytes)
     }
 
     /// Large responses are begun until half of the limit on unread bytes is used. The other half is for responses that
