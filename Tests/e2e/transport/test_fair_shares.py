@@ -10,6 +10,7 @@ import itertools
 import os
 import resource
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
@@ -229,10 +230,14 @@ def test_watchers_that_do_not_read_stop_nobody_else_and_lose_no_event(noisy, ste
     for stream in streams:
         stream.create(b"/watched/", prefix_end(b"/watched/"), start_revision=start)
     assert len(steady.prefix(LARGE).kvs) == 60
-    for stream in streams:
+
+    def read(stream):
         with stream:
-            revisions = (event.kv.mod_revision for response in stream.call for event in response.events)
-            assert list(itertools.islice(revisions, 20)) == list(range(start, start + 20))
+            return list(itertools.islice((event.kv.mod_revision for response in stream.call for event in response.events), 20))
+
+    # All at once, because the streams of one client share its memory.
+    with ThreadPoolExecutor(len(streams)) as pool:
+        assert list(pool.map(read, streams)) == [list(range(start, start + 20))] * len(streams)
 
 
 def test_a_follower_returns_the_response_that_only_it_has_built(tmp_path):
