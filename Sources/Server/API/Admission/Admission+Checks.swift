@@ -188,7 +188,9 @@ extension Admission {
     /// Logs a rejection, and gives the request an audit trail if it has none. Returns the status for the client.
     func recordRejection(_ status: RPCStatus, _ message: UnsafeRawBufferPointer) -> RPCStatus {
         let check = state.check
-        let user = request.user
+        // Without its user, the plugins would be asked about a token of the cluster, and would log it as unknown.
+        let isUserUnchecked = status == .abandoned && path.access.isAuthEnabled
+        let user = request.user ?? (isUserUnchecked ? path.access.userIfKnown(call) : nil)
         // A request that failed the `decodingCost` check is too costly to decode.
         let decodable = check == .decodingCost ? UnsafeRawBufferPointer(start: nil, count: 0) : message
         if evaluation?.isRecorded != true {

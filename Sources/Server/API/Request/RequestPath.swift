@@ -33,16 +33,20 @@ final class RequestPath {
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ begin: @escaping UnaryHandler
     ) {
         call.requestClass = call.peer.isAdminSocket ? .critical : classifier.requestClass(method, message)
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        guard call.hold(messageBytes: message.count) else {
-            return reject(Request(call, self), .tooManyRequests, nothing)
-        }
+        guard call.hold(messageBytes: message.count) else { return drop(call, .tooManyRequests) }
         if context.loop.scheduler.mayRun { return begin(call, message) }
         let kept = message.array
         call.schedule { [self] in
-            guard call.isWanted() else { return reject(Request(call, self), .abandoned, nothing) }
+            guard call.isWanted() else { return drop(call, .abandoned) }
             kept.withUnsafeBytes { begin(call, $0) }
         }
+    }
+
+    /// Rejects a request without decoding it. Its audit record still names the user.
+    private func drop(_ call: ServerCall, _ status: RPCStatus) {
+        var request = Request(call, self)
+        if access.isAuthEnabled { request.user = access.userIfKnown(call) }
+        reject(request, status, UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
     /// A method with a ``CallHandler``: a stream, or a unary call that may wait for any length of time.
