@@ -28,7 +28,7 @@ LOADS = ["none", "small-puts", "medium-puts", "large-puts", "deletes", "pages", 
 class LimitedCluster(Cluster):
     def __init__(self, options):
         super().__init__(options.binary, options.port, members=3, tls=True)
-        self.limit, self.groups = options.memory << 20, []
+        self.limit, self.groups, self.loops = options.memory << 20, [], options.loops
 
     def start(self, port, *flags):
         own = Path("/sys/fs/cgroup/memory" + re.search(r":memory:(.*)", Path("/proc/self/cgroup").read_text())[1]) if self.limit else None
@@ -39,7 +39,7 @@ class LimitedCluster(Cluster):
             (group / "memory.limit_in_bytes").write_text(str(self.limit))
             # A process begins in the cgroup of its parent.
             (group / "cgroup.procs").write_text(str(os.getpid()))
-        super().start(port, *flags)
+        super().start(port, *flags, "--transport.event-loops", str(self.loops))
         if own:
             (own / "cgroup.procs").write_text(str(os.getpid()))
 
@@ -90,6 +90,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
     parser.add_argument("--memory", type=int, default=0)
+    parser.add_argument("--loops", type=int, default=1, help="event loops of each member")
     parser.add_argument("--seconds", type=float, default=10)
     parser.add_argument("--port", type=int, default=23790)
     parser.add_argument("--only", nargs="+", choices=LOADS, default=LOADS)

@@ -5,6 +5,7 @@ import Logging
 import MoonraftMetrics
 import MoonraftStateMachine
 import MoonraftWire
+import NIOConcurrencyHelpers
 import NIOCore
 import Testing
 
@@ -38,6 +39,40 @@ import Testing
         apply(entries: 100, milliseconds: 2)
         apply(entries: 200, milliseconds: 2, isFull: false)
         #expect(window.bytes == WindowController.minBytes)
+    }
+}
+
+/// Each event loop has a `Client` of its own for a user, so every call of `flow` stands for another loop.
+@Suite struct SharedWindowTests {
+    private let window = SharedWindow(maxBytes: 0) { false }
+    private let now = NIODeadline.uptimeNanoseconds(0)
+
+    private func flow(_ name: String, weight: Double = 1) -> Flow {
+        let client = Client(name: name)
+        client.weight = weight
+        return Flow(client: client, requestClass: .normal)
+    }
+
+    @Test func aUserOnSeveralLoopsHasOneAssuredAmount() {
+        #expect(window.acquire(1 << 20, for: flow("large"), now: now) != nil)
+        #expect(window.acquire(SharedWindow.assuredBytes, for: flow("noisy"), now: now) != nil)
+        #expect(window.acquire(1, for: flow("noisy"), now: now) == nil)
+        #expect(window.acquire(1, for: flow("steady"), now: now) != nil)
+    }
+
+    @Test func weightsHoldBetweenClientsOnDifferentLoops() throws {
+        let granted = NIOLockedValueBox<[(name: String, slot: SharedWindow.Slot?)]>([])
+        for _ in 0..<100 {
+            for (name, weight) in [("light", 1.0), ("heavy", 8.0)] {
+                window.wait(for: 1 << 20, in: flow(name, weight: weight), now: now) { slot in
+                    granted.withLockedValue { $0.append((name, slot)) }
+                }
+            }
+        }
+        for _ in 1..<90 {
+            window.release(try #require(granted.withLockedValue { $0.last?.slot }), wasApplied: false, now: now)
+        }
+        #expect(granted.withLockedValue { $0.count { $0.name == "heavy" } } == 80)
     }
 }
 

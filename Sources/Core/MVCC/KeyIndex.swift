@@ -54,7 +54,7 @@ final class KeyIndex {
 
     /// Bytes allocated from the system.
     var memoryBytes: Int { arena.reservedBytes + nodes.reservedBytes }
-    /// Bytes and nodes in use, for leak tests.
+    /// Bytes and nodes in use.
     var usage: (arenaBytes: Int, nodes: Int) { (arena.usedBytes + arena.bodyBytes, nodes.nodesInUse) }
 
     // MARK: Reading

@@ -30,6 +30,8 @@ import Synchronization
     let publishedCompactRevision = Atomic<Int64>(-1)
     @usableFromInline let sealed = Atomic<Bool>(false)
 
+    /// Written when the write lock is released.
+    private let publishedIndexBytes = Atomic(0)
     /// Records that reads have found damaged since the last `takeDamage`.
     private let damage = Mutex<[Revision]>([])
 
@@ -78,14 +80,23 @@ import Synchronization
     package func endBatch() {
         precondition(holdsWriteLock && transaction == nil, "no batch, or a transaction is open")
         holdsWriteLock = false
+        endWriting()
+    }
+
+    private func endWriting() {
+        let (arenaBytes, nodes) = index.usage
+        publishedIndexBytes.store(arenaBytes + nodes * IndexLeaf.size, ordering: .relaxed)
         lock.unlock()
     }
+
+    /// The memory that the keys and their history need, without what the index keeps for reuse. Any thread.
+    package var indexBytesInUse: Int { publishedIndexBytes.load(ordering: .relaxed) }
 
     /// Runs `body` under the write lock. Takes the lock unless a batch already holds it.
     func writing<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {
         if holdsWriteLock { return try body() }
         lock.lockForWriting()
-        defer { lock.unlock() }
+        defer { endWriting() }
         return try body()
     }
 

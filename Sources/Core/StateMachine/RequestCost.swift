@@ -88,3 +88,25 @@ package struct RequestCost: Equatable, Sendable {
         unlimitedSteps += bytes / OperationCost.bytesPerStep
     }
 }
+
+extension MVCCStore {
+    /// Whether the command in a log entry puts a key that does not exist now, in any branch. Any thread, outside a batch.
+    package func gainsKeys(by entry: [UInt8]) -> Bool {
+        entry.withUnsafeBytes { bytes in
+            guard let command = try? Command.parse(bytes) else { return false }
+            switch command.kind {
+            case .put: return (try? PutRequestView(command.body)).map { gainsKeys(by: .put($0)) } == true
+            case .txn: return (try? TxnRequestView(command.body)).map { gainsKeys(by: .txn($0)) } == true
+            default: return false
+            }
+        }
+    }
+
+    private func gainsKeys(by operation: RequestOpView) -> Bool {
+        switch operation {
+        case .put(let put): metadata(of: put.key) == nil
+        case .txn(let txn): (txn.success + txn.failure).contains(where: gainsKeys)
+        case .range, .deleteRange, .none: false
+        }
+    }
+}

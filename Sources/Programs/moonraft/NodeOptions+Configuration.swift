@@ -117,7 +117,8 @@ extension APIOptions {
         maxTxnSteps = settings.limits.maxTransactionSteps
         prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
         maxBuiltResponseBytes = memory.builtResponse(settings.limits)
-        maxProposalWindowBytes = memory.proposals / loops
+        maxProposalWindowBytes = memory.proposals
+        maxIndexBytes = memory.index
         maxBacklogBytes = memory.backlog
         maxWatcherBytes = memory.watchers / loops
         maxLockWaiterBytes = memory.lockWaiters / loops

@@ -31,9 +31,11 @@ package struct APIOptions: Sendable {
     package var eventQueueBytes = 64 << 20
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = NodeConfiguration().limits.maxResponseBytes
-    /// Longest response that cannot be sent in parts. This limit and the next four follow from `limits.memory`.
+    /// Longest response that cannot be sent in parts. This limit and the next five follow from `limits.memory`.
     package var maxBuiltResponseBytes = 256 << 20
-    /// The largest ``ProposalWindow`` of an event loop.
+    /// Beyond this size of the key index, writes that create keys are rejected.
+    package var maxIndexBytes = Int.max
+    /// The largest ``SharedWindow``.
     package var maxProposalWindowBytes = 32 << 20
     /// While more bytes wait for the database, only the assured writes of each client are proposed.
     package var maxBacklogBytes = 32 << 20

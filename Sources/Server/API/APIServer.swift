@@ -60,6 +60,10 @@ package final class APIServer: Sendable {
         self.passwords = passwords
         let slow = options.slowRequestTime
         let sharedCounters = SharedCounters(agreement)
+        let window = SharedWindow(maxBytes: options.maxProposalWindowBytes) {
+            [status = node.status, limit = options.maxBacklogBytes] in
+            status.pendingBytes.load(ordering: .relaxed) > limit
+        }
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,
             peers: peers)
@@ -78,7 +82,7 @@ package final class APIServer: Sendable {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),
                     observer: RequestObserver(report: node.report, slowTime: slow),
-                    sharedCounters: sharedCounters)
+                    sharedCounters: sharedCounters, window: window)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
                     collector, admin, reporter)
@@ -145,6 +149,8 @@ package final class APIServer: Sendable {
         for served in services {
             try served.eventLoop.submit { served.value.context.loop.batch(served.value.stopWaiting) }.wait()
         }
+        // The waits for the window end one round later.
+        for served in services { try served.eventLoop.submit {}.wait() }
         console?.stop()
         rangeThread.stop()
         rangeThreadHandle.join()

@@ -32,11 +32,13 @@ package struct MemoryBudget: Equatable, Sendable {
     package var watchers: Int { bytes / 8 }
     /// The number of open calls.
     package var streams: Int { bytes / 16 / 1024 }
-    /// Entries on their way through the log.
-    package var proposals: Int { part(32, atMostMiB: 32) }
 
     // MARK: The member
 
+    /// The key index. Beyond this, clients cannot create keys.
+    package var index: Int { bytes / 2 }
+    /// Entries on their way through the log.
+    package var proposals: Int { part(32, atMostMiB: 32) }
     /// One response that must be built as a whole, and the keys that one range sorts.
     package var builtResponse: Int { part(16, atMostMiB: 256) }
     /// The events in the queue of one subscriber. The queues share their events.

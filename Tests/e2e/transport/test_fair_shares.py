@@ -253,6 +253,22 @@ def test_a_follower_returns_the_response_that_only_it_has_built(tmp_path):
 
 # ---- Settings ----
 
+def test_an_index_of_half_the_budget_takes_no_new_keys_until_others_are_compacted(tmp_path):
+    member = Server(tmp_path, flags=SMALLEST).start()
+    try:
+        client = member.client()
+        client.put(b"/old", b"v")
+        for number in range(34):
+            client.put(b"/long/%02d" % number + MEGABYTE, b"v")
+        assert "limits.memory" in failure(client.put, b"/new", b"v")[1]
+        client.put(b"/old", b"changed")
+        client.delete(b"/long/", prefix_end(b"/long/"))
+        client.compact(client.put(b"/old", b"again").header.revision, physical=True)
+        client.put(b"/new", b"v")
+    finally:
+        member.stop()
+
+
 def test_the_budget_is_a_metric(member):
     assert scrape(member)[1]["moonraft_memory_budget_bytes"] == 64 << 20
 

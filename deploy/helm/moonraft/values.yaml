@@ -152,7 +152,7 @@ disruptionBudget:
 resources:
   requests:
     cpu: 100m
-    memory: 128Mi
+    memory: 256Mi
 
 podSecurityContext:
   runAsNonRoot: true

@@ -96,7 +96,7 @@ final class ConcurrencyReads {
         }
         if let outcome { return then(outcome) }
         longReads += 1
-        rangeThread.read(context) { store, reader in
+        rangeThread.read(context, for: context.loop.ownFlow) { store, reader in
             try range.withUnsafeBytes { try Self.first(try RangeRequestView($0), store, reader) }
         } then: { [self] result in
             longReads -= 1

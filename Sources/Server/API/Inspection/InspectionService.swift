@@ -110,7 +110,7 @@ final class InspectionService {
             // The names of objects come from values.
             let namesObjects = request.mayReadValues(Array(range.key), Array(range.rangeEnd))
             let root = Array(range.key) == key ? prefix : Array(range.key)
-            rangeThread.read(context) { store, reader in
+            rangeThread.read(context, for: request.call.flow) { store, reader in
                 var tree = UsageTree(
                     prefix: root, separator: wanted.separator.first, depth: depth, limit: limit)
                 store.measure(key: Array(range.key), rangeEnd: Array(range.rangeEnd), into: &tree)

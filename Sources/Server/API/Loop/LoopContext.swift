@@ -31,7 +31,7 @@ final class LoopContext {
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,
-        sharedCounters: SharedCounters
+        sharedCounters: SharedCounters, window: SharedWindow
     ) {
         self.node = node
         status = node.status
@@ -41,7 +41,7 @@ final class LoopContext {
         self.observer = observer
         self.sharedCounters = sharedCounters
         turns = LoopTurns(loop.eventLoop, node: node)
-        proposals = ProposalWindow(node, loop, options)
+        proposals = ProposalWindow(window, node, loop, options)
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
 

@@ -193,6 +193,12 @@ extension RPCStatus {
         )
     }
 
+    static func indexFull(_ limit: Int) -> RPCStatus {
+        tooCostly(
+            "it creates a key, and the key index has reached \(limit) bytes, half of the member's memory (limits.memory); "
+                + "delete keys and compact, or add memory")
+    }
+
     static func responseBeyondMemory(_ limit: Int) -> RPCStatus {
         tooCostly(
             "its response would need more than \(limit) bytes of memory (limits.memory); ask for fewer keys at a time")

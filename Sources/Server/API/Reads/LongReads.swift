@@ -11,7 +11,7 @@ import NIOCore
 
 /// The reads of one event loop that run on the range thread. Confined to that loop.
 ///
-/// Each connection has its own queue, and the queues share the thread's time by fair queueing. If a client requests 2,000
+/// Each connection has its own queue, the queues of a flow take turns, and the flows share the thread's time. If a client requests 2,000
 /// listings at once, another client's listing waits for one of them, not for all. A queue pauses while its client has many
 /// responses to read. So for a slow client, the loop holds small requests instead of large responses.
 final class LongReads {
@@ -52,15 +52,19 @@ final class LongReads {
         }
     }
 
-    /// Two, so that the thread can read one range while the result of the other is returned.
-    private static let maxUnderWay = 2
+    /// The jobs of one flow that may start. Paused lines are not included.
+    private final class Lane {
+        var jobs: Deque<() -> Void> = []
+        var underWay = 0
+    }
+
+    /// For each flow. The thread can serve a flow several times in a row only while it has the flow's next jobs.
+    private static let maxUnderWay = 3
 
     let context: LoopContext
     private let rangeThread: RangeThread
     private var lines: [Line.ID: Line] = [:]
-    /// The jobs that may start. Paused lines are not included.
-    private let ready = WeightedQueue<() -> Void>()
-    private var underWay = 0
+    private var lanes: [Flow: Lane] = [:]
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
         self.context = context
@@ -82,7 +86,7 @@ final class LongReads {
         let id = Line.ID(connection: connection, flow: call.flow)
         let line = lines[id] ?? Line(id)
         let ticket = Ticket(call, line) { then(.failure(.abandoned)) }
-        ticket.start = { [self] in run(work, in: id.flow, then: then) }
+        ticket.start = { [self, since = ticket.since] in run(work, in: id.flow, since: since, then: then) }
         line.tickets.append(ticket)
         line.openCount += 1
         if lines.updateValue(line, forKey: id) == nil { enqueue(line) }
@@ -95,8 +99,11 @@ final class LongReads {
         then: @escaping (Result<Value, RPCStatus>) -> Void
     ) {
         let flow = call.flow
-        ready.add({ [self] in call.isOpen ? run(work, in: flow, then: then) : () }, to: flow)
-        startNext()
+        let since = context.loop.now
+        lane(of: flow).jobs.append { [self] in
+            if call.isOpen { run(work, in: flow, since: since, then: then) }
+        }
+        startNext(of: flow)
     }
 
     func abandon(_ ticket: Ticket) {
@@ -108,44 +115,55 @@ final class LongReads {
         ticket.abandoned()
     }
 
-    private func enqueue(_ line: Line) {
-        ready.add({ [self] in startFirst(of: line) }, to: line.id.flow)
-        startNext()
+    private func lane(of flow: Flow) -> Lane {
+        if let lane = lanes[flow] { return lane }
+        let lane = Lane()
+        lanes[flow] = lane
+        return lane
     }
 
-    private func startNext() {
-        while underWay < Self.maxUnderWay, let (_, job) = ready.next() { job() }
+    private func enqueue(_ line: Line) {
+        lane(of: line.id.flow).jobs.append { [self] in startFirst(of: line) }
+        startNext(of: line.id.flow)
+    }
+
+    private func startNext(of flow: Flow) {
+        let lane = lane(of: flow)
+        while lane.underWay < Self.maxUnderWay, let job = lane.jobs.popFirst() { job() }
+        if lane.underWay == 0 { lanes[flow] = nil }
     }
 
     private func startFirst(of line: Line) {
         guard let ticket = line.first else { return }
         guard ticket.call.hasRoom else { return ticket.call.whenRoom { [weak self] in self?.enqueue(line) } }
-        context.loop.noteDelay(of: line.id.flow, for: .reads, since: ticket.since)
         let start = ticket.start.take()
         ended(in: line)
         start?()
-        if line.first != nil { ready.add({ [self] in startFirst(of: line) }, to: line.id.flow) }
+        if line.first != nil { lane(of: line.id.flow).jobs.append { [self] in startFirst(of: line) } }
     }
 
-    /// Forgets an empty line. It may still be in `ready`. The next read of its connection creates a new one.
+    /// Forgets an empty line. It may still be in its lane. The next read of its connection creates a new one.
     private func ended(in line: Line) {
         line.openCount -= 1
         if line.openCount == 0 { lines[line.id] = nil }
     }
 
     private func run<Value>(
-        _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value, in flow: Flow,
+        _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value, in flow: Flow, since: NIODeadline,
         then: @escaping (Result<Value, RPCStatus>) -> Void
     ) {
-        underWay += 1
-        rangeThread.read(context) { store, reader in
+        let lane = lane(of: flow)
+        lane.underWay += 1
+        rangeThread.read(context, for: flow) { store, reader in
             let start = NIODeadline.now()
             return (outcome: Result { try work(store, reader) }, took: NIODeadline.now() - start)
         } then: { [self] timed in
-            if case .success(let done) = timed { ready.charge(flow, Int(done.took.nanoseconds)) }
+            if case .success(let done) = timed {
+                context.loop.noteDelay(of: flow, for: .reads, since: since + done.took)
+            }
             then(timed.flatMap { $0.outcome.mapError { RPCStatus($0) } })
-            underWay -= 1
-            startNext()
+            lane.underWay -= 1
+            startNext(of: flow)
         }
     }
 }

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Divides a resource that requests hold for a while, such as memory. Only one event loop may use it.
+/// Divides a resource that requests hold for a while, such as memory. One thread at a time may use it.
 ///
 /// Each flow is assured of a small amount, which it gets whatever the others hold. Beyond that, the flows share a larger
 /// amount by fair queueing. Like the ``Scheduler``, the queue is bounded by the calls that wait in it.

@@ -9,6 +9,8 @@ import Synchronization
 package final class Client: @unchecked Sendable {
     /// For metrics and the log: `user:alice` or `address:192.0.2.1`.
     package let name: String
+    /// The same for this client on every event loop: a hash of its name. Two clients with one hash would have one share.
+    fileprivate let identity: Int
     /// Nil for an address.
     let user: String?
     /// The roles from which `weight` follows.
@@ -25,6 +27,7 @@ package final class Client: @unchecked Sendable {
     init(name: String, user: String? = nil) {
         self.name = name
         self.user = user
+        identity = name.hashValue
     }
 }
 
@@ -51,20 +54,28 @@ package final class RequestClass: Sendable {
 }
 
 /// The requests of one client in one class. They are served in order. Large requests are a flow of their own, so that small
-/// ones can pass them.
+/// ones can pass them. The flows of a client on different event loops are equal, so the member's queues treat them as one.
 package struct Flow: Hashable, Sendable {
     package let client: Client
     package let requestClass: RequestClass
-    package var isLarge = false
+    package let isLarge: Bool
+    package let weight: Double
 
-    package var weight: Double { client.weight * requestClass.weight }
+    /// Only the client's event loop may make a flow. Any thread may use it.
+    init(client: Client, requestClass: RequestClass, isLarge: Bool = false) {
+        self.client = client
+        self.requestClass = requestClass
+        self.isLarge = isLarge
+        weight = client.weight * requestClass.weight
+    }
 
     package static func == (left: Flow, right: Flow) -> Bool {
-        left.client === right.client && left.requestClass === right.requestClass && left.isLarge == right.isLarge
+        left.client.identity == right.client.identity && left.requestClass === right.requestClass
+            && left.isLarge == right.isLarge
     }
 
     package func hash(into hasher: inout Hasher) {
-        hasher.combine(UInt(bitPattern: ObjectIdentifier(client)) ^ UInt(bitPattern: ObjectIdentifier(requestClass)))
+        hasher.combine(client.identity ^ Int(bitPattern: ObjectIdentifier(requestClass)))
     }
 }
 
