@@ -81,7 +81,7 @@ lint:
 format:
 	swift format --in-place --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift
 
-# About 50 kinds of work against etcd, with a real client (Benchmarks/README.md).
+# About 50 kinds of work against etcd, with a real client, and the load of a Kubernetes control plane (Benchmarks/README.md).
 bench: build
 	scripts/bench.sh $(ARGS)
 

@@ -69,6 +69,7 @@ let package = Package(
         .target(name: "CMoonraftTerminal", path: "Sources/System/CTerminal"),
         .systemLibrary(
             name: "CMoonraftZlib", path: "Sources/System/CZlib"),
+        .systemLibrary(name: "CMoonraftZstd", path: "Sources/System/CZstd"),
 
         // Common: the types and messages that all layers share.
         .target(name: "MoonraftBase", path: "Sources/Common/Base"),
@@ -132,7 +133,8 @@ let package = Package(
         .target(
             name: "MoonraftStorage",
             dependencies: [
-                "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", deque,
+                "CMoonraftLMDB", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
+                deque,
             ],
             path: "Sources/Core/Storage",
             swiftSettings: hotPathSettings),
@@ -206,7 +208,8 @@ let package = Package(
             name: "MoonraftAPI",
             dependencies: [
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
-                "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftNode",
                 "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
                 "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
                 "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
@@ -279,7 +282,7 @@ let package = Package(
             name: "MoonraftServer",
             dependencies: [
                 "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
-                "MoonraftBackup", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
                 "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
                 "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
                 "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",

@@ -11,51 +11,19 @@ fails, its lease expires, there is an election, or a member dies.
 
 import argparse
 import json
-import os
-import re
 import subprocess
 import tempfile
 import time
-from pathlib import Path
 
-from servers import Cluster
+from servers import LimitedCluster, build_go
 
 GOAL_MILLISECONDS = 100
 LOADS = ["none", "small-puts", "medium-puts", "large-puts", "deletes", "pages", "lists", "sorted-lists", "list-txns", "compares",
          "watchers", "unread", "json-puts", "json-lists"]
 
 
-class LimitedCluster(Cluster):
-    def __init__(self, options):
-        super().__init__(options.binary, options.port, members=3, tls=True)
-        self.limit, self.groups, self.loops = options.memory << 20, [], options.loops
-
-    def start(self, port, *flags):
-        own = Path("/sys/fs/cgroup/memory" + re.search(r":memory:(.*)", Path("/proc/self/cgroup").read_text())[1]) if self.limit else None
-        if own:
-            group = own / ("neighbours-%d-%d" % (os.getpid(), port))
-            group.mkdir()
-            self.groups.append(group)
-            (group / "memory.limit_in_bytes").write_text(str(self.limit))
-            # A process begins in the cgroup of its parent.
-            (group / "cgroup.procs").write_text(str(os.getpid()))
-        super().start(port, *flags, "--transport.event-loops", str(self.loops))
-        if own:
-            (own / "cgroup.procs").write_text(str(os.getpid()))
-
-    def __exit__(self, *_):
-        super().__exit__()
-        for group in self.groups:
-            group.rmdir()
-
-    def most_memory(self):
-        """The anonymous memory of the largest member, in MiB."""
-        found = [re.search(r"RssAnon:\s+(\d+)", Path("/proc/%d/status" % process.pid).read_text())
-                 for process in self.processes.values() if process.poll() is None]
-        return max((int(match[1]) >> 10 for match in found if match), default=0)
-
-    def elections(self):
-        return sum(self.metric("etcd_server_leader_changes_seen_total", port) for port in self.ports)
+def elections_seen(cluster):
+    return sum(cluster.metric("etcd_server_leader_changes_seen_total", port) for port in cluster.ports)
 
 
 def measure(cluster, program, load, seconds):
@@ -69,7 +37,7 @@ def measure(cluster, program, load, seconds):
     cluster.log_in()
     root = cluster.post("auth/authenticate", name="root", password="root")["token"]
     client("fill", root, 0).communicate()
-    elections = cluster.elections()
+    elections = elections_seen(cluster)
     # The load must not take the processors from the members and the steady user.
     neighbour = client(load, cluster.token, seconds + 1, niceness=10)
     steady, memory = client("steady", root, seconds), 0
@@ -78,7 +46,7 @@ def measure(cluster, program, load, seconds):
         time.sleep(0.05)
     noisy, quiet = (json.loads(process.communicate()[0]) for process in (neighbour, steady))
     is_alive = all(process.poll() is None for process in cluster.processes.values())
-    harm = ["a member died"] if not is_alive else ["election"] * (cluster.elections() > elections)
+    harm = ["a member died"] if not is_alive else ["election"] * (elections_seen(cluster) > elections)
     harm += ["lease expired"] * quiet["expired"] + ["failed: %s" % quiet["failure"]] * bool(quiet["failures"])
     print("| %s | %.0f | %.0f | %d | %.0f | %d %s | %s |" % (
         load, quiet["p99"], quiet["max"], memory, noisy["done"] / (seconds + 1), noisy["failures"], noisy["failure"] or "",
@@ -96,13 +64,12 @@ def main():
     parser.add_argument("--only", nargs="+", choices=LOADS, default=LOADS)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
-        program = directory + "/neighbours"
-        subprocess.run(["go", "build", "-o", program, Path(__file__).with_suffix(".go")], check=True,
-                       env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"})
+        program = build_go("neighbours", directory)
         print("| Load | p99, ms | Slowest, ms | Memory, MiB | Neighbour's calls a second | Its failures | Harm |\n" + "|---" * 7 + "|")
         results = []
         for load in options.only:
-            with LimitedCluster(options) as cluster:
+            with LimitedCluster(options.binary, options.port, options.memory, members=3, tls=True,
+                                moonraft_flags=["--transport.event-loops", str(options.loops)]) as cluster:
                 results.append(measure(cluster, program, load, options.seconds))
     raise SystemExit(not all(results))
 

@@ -1,6 +1,7 @@
 """Starts servers with etcd's flags and fresh data, and measures what they use."""
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -9,6 +10,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
+from contextlib import suppress
 from pathlib import Path
 
 from calls import Connection, framed
@@ -16,10 +18,18 @@ from calls import Connection, framed
 START_SECONDS = 120
 
 
+def build_go(name, directory):
+    """Builds Benchmarks/NAME.go with Debian's Go libraries. Returns the path of the program."""
+    program = Path(directory) / name
+    subprocess.run(["go", "build", "-o", program, Path(__file__).with_name(name + ".go")], check=True,
+                   env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"})
+    return program
+
+
 class Cluster:
-    def __init__(self, command, port, members=1, tls=False, flags=(), moonraft_flags=()):
+    def __init__(self, command, port, members=1, tls=False, flags=(), moonraft_flags=(), quota=16 << 30):
         self.folder = Path(tempfile.mkdtemp(prefix="moonraft-bench-"))
-        self.command = [*shlex.split(command), "--quota-backend-bytes", str(16 << 30), *flags]
+        self.command = [*shlex.split(command), "--quota-backend-bytes", str(quota), *flags]
         self.is_moonraft = "moonraft" in subprocess.check_output([self.command[0], "--version"], text=True).lower()
         if self.is_moonraft:
             self.command += moonraft_flags
@@ -126,6 +136,14 @@ class Cluster:
         status = Path("/proc/%d/status" % self.processes[self.ports[0]].pid).read_text()
         return int(re.search(r"RssAnon:\s+(\d+)", status).group(1)) << 10
 
+    def most_memory(self):
+        """The anonymous memory of the largest member, in MiB. Another thread may kill a member meanwhile."""
+        sizes = [0]
+        for process in list(self.processes.values()):
+            with suppress(FileNotFoundError, ProcessLookupError):
+                sizes += map(int, re.findall(r"RssAnon:\s+(\d+)", Path("/proc/%d/status" % process.pid).read_text()))
+        return max(sizes) >> 10
+
     def p99_of_ranges(self, message, seconds):
         """Sends 1,000 ranges per second on one connection. Returns the p99 of their durations in milliseconds."""
         (self.folder / "message").write_bytes(framed(message))
@@ -159,3 +177,31 @@ class Cluster:
         if done < each * len(ports):
             raise SystemExit("only %d of %d calls succeeded" % (done, each * len(ports)))
         return {"calls per second": done / seconds, "CPU per call, µs": cpu / done}
+
+
+class LimitedCluster(Cluster):
+    """Limits each member to `mebibytes`, including its page cache. A limit needs root and cgroup v1; 0 means none."""
+
+    def __init__(self, command, port, mebibytes, **options):
+        super().__init__(command, port, **options)
+        self.limit, self.groups = mebibytes << 20, set()
+
+    def start(self, port, *flags):
+        if not self.limit:
+            return super().start(port, *flags)
+        own = Path("/sys/fs/cgroup/memory" + re.search(r":memory:(.*)", Path("/proc/self/cgroup").read_text())[1])
+        group = own / ("moonraft-bench-%d-%d" % (os.getpid(), port))
+        group.mkdir(exist_ok=True)
+        self.groups.add(group)
+        (group / "memory.limit_in_bytes").write_text(str(self.limit))
+        # A process begins in the cgroup of its parent.
+        (group / "cgroup.procs").write_text(str(os.getpid()))
+        try:
+            super().start(port, *flags)
+        finally:
+            (own / "cgroup.procs").write_text(str(os.getpid()))
+
+    def __exit__(self, *_):
+        super().__exit__()
+        for group in self.groups:
+            group.rmdir()

@@ -46,6 +46,7 @@ final class InMemoryRecords: Sendable {
 final class InMemoryReader: RecordReader {
     private let source: InMemoryRecords
     private var snapshot: [StoredRecord]?
+    private var lent: StoredRecord?
     private(set) var begun = 0
     private(set) var reads = 0
     var isOpen: Bool { snapshot != nil }
@@ -79,7 +80,17 @@ final class InMemoryReader: RecordReader {
         let position = lowerBound(revision)
         guard let snapshot, position < snapshot.count, snapshot[position].revision == revision
         else { return nil }
-        return snapshot[position].bytes
+        return lend(snapshot[position])
+    }
+
+    /// A record is valid only until the next one is read. A caller that keeps it longer finds it overwritten.
+    private func lend(_ record: StoredRecord) -> UnsafeRawBufferPointer {
+        if let lent {
+            UnsafeMutableRawBufferPointer(mutating: lent.bytes).initializeMemory(as: UInt8.self, repeating: 0xFF)
+        }
+        let copy = StoredRecord(record.revision, record.isTombstone, record.bytes)
+        lent = copy
+        return copy.bytes
     }
 
     func scan(
@@ -90,7 +101,7 @@ final class InMemoryReader: RecordReader {
         guard let snapshot else { return }
         while position < snapshot.count {
             let record = snapshot[position]
-            if !body(record.revision, record.isTombstone, record.bytes) { return }
+            if !body(record.revision, record.isTombstone, lend(record)) { return }
             position += 1
         }
     }

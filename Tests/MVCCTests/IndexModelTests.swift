@@ -134,7 +134,7 @@ private struct IndexTrial {
 
     mutating func saveAndLoad() {
         var loader = IndexLoader(configuration: MVCCConfiguration())
-        index.writeBlocks(blockBytes: 1024) { must(loader.add($0)) }
+        _ = index.writeBlocks(from: [], maxItems: .max, blockBytes: 1024) { must(loader.add($0)) }
         index = loader.contents.index
         compare()
     }
@@ -172,7 +172,7 @@ private struct IndexTrial {
         var trial = IndexTrial(seed: 4, stemLength: 5)
         for _ in 0..<150 { trial.write() }
         var whole = Bytes()
-        trial.index.writeBlocks(blockBytes: 1024) { whole += $0 }
+        _ = trial.index.writeBlocks(from: [], maxItems: .max, blockBytes: 1024) { whole += $0 }
         var rejected = 0
         for _ in 0..<300 {
             var damaged = whole

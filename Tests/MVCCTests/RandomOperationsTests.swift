@@ -105,7 +105,7 @@ private struct RandomRun {
             case 93..<96: releaseOldest()
             case 96: try hash()
             case 97: if random.chance(1, in: 3) { try restore(afterCrash: random.chance(1, in: 2)) }
-            case 98: try finishCompaction()
+            case 98: if random.chance(1, in: 2) { try finishCompaction() } else { try checkpoint() }
             default: checkStatistics()
             }
             if step % 50 == 0 { store.index.checked() }
@@ -350,6 +350,30 @@ private struct RandomRun {
         #expect(
             records.records.map(\.revision) == model.reachableRevisions,
             "seed \(seed): the backend after compaction at \(model.compacted)")
+    }
+
+    /// Saves the index while transactions continue, and brings it up to date after further ones and a compaction.
+    mutating func checkpoint() throws {
+        try finishCompaction()
+        let first = model.current
+        var loader = IndexLoader(configuration: store.configuration)
+        let source = store
+        try source.writeIndex(blockBytes: 256) { block in
+            must(loader.add(block))
+            if model.current < first + 10 { try transaction() }
+        }
+        try transaction()
+        if first > model.compacted {
+            model.compacted = Int64.random(in: model.compacted + 1...first, using: &random)
+            try store.compact(to: model.compacted)
+        }
+        try finishCompaction()
+        var contents = loader.contents
+        try contents.catchUp(from: first, with: reader, compactedTo: model.compacted)
+        #expect(contents.recordCount == store.recordCount, "seed \(seed)")
+        #expect(contents.index.liveHash == store.liveHash, "seed \(seed)")
+        #expect(contents.isSampleIn(reader, count: 8), "seed \(seed)")
+        contents.index.checked()
     }
 
     mutating func restore(afterCrash: Bool) throws {

@@ -1,4 +1,4 @@
-// A start takes the index of the last stop only if it is whole and belongs to the database.
+// A start takes a checkpoint of the index only if it is whole and belongs to the database, and adds the newer records.
 
 import Foundation
 import MoonraftBase
@@ -32,34 +32,35 @@ import Testing
 
     /// Starts a node, writes each letter as a key, and stops. Returns whether the start took the saved index.
     @discardableResult
-    private func run(finding found: String = "", writing written: String = "") throws -> Bool {
+    private func run(finding found: String = "", writing written: String = "", compactingTo revision: UInt8? = nil)
+        throws -> Bool
+    {
         let node = try Node(options: options) { fatalError($0) }
         node.start(sinks: [CollectingSink()])
         defer { node.stop() }
         #expect(node.waitUntilReady(seconds: 60))
-        #expect(!isSaved, "a crash must not leave an old index")
         #expect(node.store.recordCount == found.count)
         for key in found.utf8 { #expect([key].withUnsafeBytes { node.store.metadata(of: $0) != nil }) }
-        for key in written.utf8 {
+        func apply(_ kind: Command.Kind, _ body: [UInt8]) {
             let waiter = Waiter()
-            #expect(node.propose(Command.encode(kind: .put, body: [0x0A, 1, key]), waiter: waiter))
+            #expect(node.propose(Command.encode(kind: kind, body: body), waiter: waiter))
             #expect(waiter.wait() != nil)
         }
+        for key in written.utf8 { apply(.put, [0x0A, 1, key]) }
+        if let revision { apply(.compact, [0x08, revision, 0x10, 1]) }
         return node.usesSavedIndex
     }
 
-    /// Saves the index of a state machine that `change` has moved away from its database.
-    private func save(after change: (OpenedData) throws -> Void) throws {
-        let opened = try OpenedData(options: options) { fatalError($0) }
-        try change(opened)
-        opened.savedIndex.save(opened.machine)
-        try opened.directory.close()
+    /// Makes the directory look as after a crash, with a checkpoint from an earlier time.
+    private func crash(with checkpoint: Data? = nil) throws {
+        try checkpoint?.write(to: file)
+        try FileManager.default.removeItem(atPath: file.path + ".note")
     }
 
     private func loads() throws -> Bool {
         let dataDirectory = try DataDirectory(root: directory.path, disk: PosixDisk())
         defer { try? dataDirectory.close() }
-        return try SavedIndex(dataDirectory, options).load { _ in
+        return try SavedIndex(dataDirectory, options).load(fatal: { fatalError($0) }) { _ in
             try Backend(path: dataDirectory.database, configuration: options.backend)
         }.1 != nil
     }
@@ -72,12 +73,38 @@ import Testing
         #expect(try run(finding: "abcad"))
     }
 
-    @Test func theIndexOfAnEarlierStopIsNotUsed() throws {
+    @Test func theRecordsAfterACheckpointAreAdded() throws {
         try run(writing: "abc")
         let earlier = try Data(contentsOf: file)
-        try run(finding: "abc", writing: "d")
-        try earlier.write(to: file)
-        #expect(try !run(finding: "abcd"))
+        try run(finding: "abc", writing: "da")
+        try crash(with: earlier)
+        #expect(try run(finding: "abcda"))
+    }
+
+    @Test(arguments: [(revision: 4, isUsed: true), (revision: 6, isUsed: false)] as [(UInt8, Bool)])
+    func aCheckpointSurvivesOnlyCompactionsThatDoNotPassIt(revision: UInt8, isUsed: Bool) throws {
+        try run(writing: "aabc")
+        let earlier = try Data(contentsOf: file)
+        try run(finding: "aabc", writing: "d", compactingTo: revision)
+        try crash(with: earlier)
+        #expect(try run(finding: "abcd") == isUsed)
+    }
+
+    @Test func aRunningMemberWritesACheckpoint() throws {
+        try run(writing: "abc")
+        try FileManager.default.removeItem(at: file)
+        let node = try Node(options: options) { fatalError($0) }
+        node.start(sinks: [CollectingSink()])
+        try waitFor { isSaved }
+        let checkpoint = try Data(contentsOf: file)
+        node.stop()
+        try crash(with: checkpoint)
+        #expect(try loads())
+    }
+
+    @Test func theFourthStartInARowWithoutAScrubChecksAllPages() throws {
+        try run(writing: "abc")
+        #expect(try (1...4).map { _ in try loads() } == [true, true, true, false])
     }
 
     @Test func aDatabaseThatAnotherProgramHasWrittenIsIndexedAgain() throws {
@@ -87,19 +114,14 @@ import Testing
         #expect(try !run(finding: "abc"))
     }
 
-    @Test func theIndexFromBeforeASnapshotIsNotUsed() throws {
+    @Test func theCheckpointOfAnotherHistoryInTheSameFileIsNotUsed() throws {
+        let database = directory.appendingPathComponent("member/db/data.mdb")
+        try run(writing: "xyz")
+        let other = try Data(contentsOf: database)
+        try FileManager.default.removeItem(at: directory)
         try run(writing: "abc")
-        try save { _ in }
-        #expect(try loads())
-        try save { opened in
-            try Array(StateKey.appliedIndex.utf8).withUnsafeBytes { key in
-                try withUnsafeBytes(of: UInt64(100).bigEndian) { value in
-                    try opened.backend.update { transaction throws(BackendError) in
-                        try transaction.put(.meta, key: key, value: value)
-                    }
-                }
-            }
-        }
+        try FileHandle(forWritingTo: database).write(contentsOf: other)
+        try crash()
         #expect(try !loads())
     }
 

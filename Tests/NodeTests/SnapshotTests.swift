@@ -75,15 +75,14 @@ private func save(_ node: Node, to path: String) throws {
     done.take(into: &found, deadline: Instant.now + .seconds(60))
     let backend = try #require(found.first)
     while try backend.committedIndex() < target { usleep(1000) }
-    let copy = try BackendCopy(of: backend, in: node.snapshotDirectory)
     var bytes: [UInt8] = []
-    while true {
-        let next = try copy.next(10_000)
-        if next.isEmpty { break }
-        bytes += next
+    var announced: Set<UInt64> = []
+    let (byteCount, digest) = try BackendCopy(of: backend).run(.moonraft) { chunk, remaining in
+        bytes += chunk
+        announced.insert(UInt64(bytes.count) + remaining)
     }
-    #expect(UInt64(bytes.count) == copy.byteCount)
-    try Data(bytes + copy.digest).write(to: URL(fileURLWithPath: path))
+    #expect(UInt64(bytes.count) == byteCount && announced == [byteCount])
+    try Data(bytes + digest).write(to: URL(fileURLWithPath: path))
     #expect(
         try FileManager.default.contentsOfDirectory(
             atPath: node.options.dataDirectory + "/member/snap"

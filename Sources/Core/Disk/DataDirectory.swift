@@ -8,7 +8,7 @@
 /// DATA/member/damaged.mdb  the last database that was replaced because it was damaged
 /// DATA/member/damaged.previous.mdb  the one before it, until a repair begins
 /// DATA/member/membership   the members, for a start without a database
-/// DATA/member/index     the key index of a large store, from a clean stop to the next start
+/// DATA/member/index     a checkpoint of the key index of a large store; index.note says how the last run has ended
 /// DATA/member/snap/     received snapshots
 /// DATA/member/term      a bound for the terms in the log, and whether the log has lost anything
 /// DATA/member/roster    identifies the other members' data directories

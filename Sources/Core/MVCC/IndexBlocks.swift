@@ -16,27 +16,47 @@ extension KeyIndex {
     /// Nine varints of at most ten bytes.
     private static let itemOverhead = 90
 
-    /// Passes the index to `write` in blocks of at most `blockBytes`, unless a key is longer.
-    func writeBlocks(blockBytes: Int, _ write: (UnsafeRawBufferPointer) throws -> Void) rethrows {
+    /// Passes the index to `write` in blocks of at most `blockBytes`, unless a key is longer. It begins at the
+    /// key `first`, and pauses after about `maxItems` items.
+    ///
+    /// - Returns: the key at which to continue; nil at the end.
+    func writeBlocks(from first: [UInt8], maxItems: Int, blockBytes: Int, _ write: (UnsafeRawBufferPointer) -> Void)
+        -> [UInt8]?
+    {
         var capacity = blockBytes
         var block = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 1)
         var cursor = RawCursor(block)
         defer { block.deallocate() }
 
-        func flush() throws {
-            if cursor.pointer > block { try write(UnsafeRawBufferPointer(start: block, count: cursor.pointer - block)) }
+        func flush() {
+            if cursor.pointer > block { write(UnsafeRawBufferPointer(start: block, count: cursor.pointer - block)) }
             cursor = RawCursor(block)
         }
 
-        var next: IndexLeaf? = lowerBound(UnsafeRawBufferPointer(start: nil, count: 0)).place.leaf
-        while let leaf = next {
-            for position in 0..<leaf.count {
+        defer { flush() }
+        var start = first.withUnsafeBytes { lowerBound($0).place }
+        var items = 0
+        var whole = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+        defer { whole.deallocate() }
+        while true {
+            let leaf = start.leaf
+            for position in start.position..<leaf.count {
+                let place = LeafPlace(leaf: leaf, position: position)
+                if items >= maxItems { return place.key }
                 let newest = leaf.entry(position)
                 var shared = leaf.shared(position)
                 var tail = leaf.tail(position)
+                if items == 0 {
+                    // The key before this one may have changed since the last pause.
+                    whole = .allocate(byteCount: leaf.keyLength(position), alignment: 1)
+                    place.withKey { whole.copyMemory(from: $0) }
+                    shared = 0
+                    tail = UnsafeRawBufferPointer(whole)
+                }
+                items += newest.older.count + 1
                 for age in 0...newest.older.count {
                     let room = tail.count + Self.itemOverhead
-                    if cursor.pointer - block + room > blockBytes { try flush() }
+                    if cursor.pointer - block + room > blockBytes { flush() }
                     if room > capacity {
                         block.deallocate()
                         block = .allocate(byteCount: room, alignment: 1)
@@ -50,9 +70,9 @@ extension KeyIndex {
                     tail = tail.after(tail.count)
                 }
             }
-            next = leaf.next
+            guard let next = leaf.next else { return nil }
+            start = LeafPlace(leaf: next, position: 0)
         }
-        try flush()
     }
 }
 
@@ -84,10 +104,21 @@ extension MVCCStore {
     /// The number of records that the index knows: all versions of all keys.
     package var recordCount: Int { reading { index.entryCount + index.olderCount } }
 
-    /// Passes the index to `write` as blocks for ``IndexLoader``. No block is empty. Nothing may write to the store
-    /// meanwhile.
+    /// Passes the index to `write` as blocks for ``IndexLoader``. No block is empty. Any thread; `write` runs without the lock.
+    ///
+    /// Writes may continue meanwhile. The blocks then have all earlier records and some of theirs, and
+    /// ``StoreContents/catchUp(from:with:compactedTo:)`` adds the others. They are useless if a compaction has run.
     package func writeIndex(blockBytes: Int, _ write: (UnsafeRawBufferPointer) throws -> Void) rethrows {
-        try index.writeBlocks(blockBytes: blockBytes, write)
+        var next: [UInt8]? = []
+        while let first = next {
+            var blocks: [[UInt8]] = []
+            next = reading {
+                index.writeBlocks(from: first, maxItems: 4 * configuration.rangeChunkKeys, blockBytes: blockBytes) {
+                    blocks.append([UInt8]($0))
+                }
+            }
+            for block in blocks { try block.withUnsafeBytes(write) }
+        }
     }
 }
 

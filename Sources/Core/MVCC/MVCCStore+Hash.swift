@@ -27,6 +27,8 @@ extension MVCCStore {
             let finished = try read?.step(self, &session) ?? true
             // A compaction at exactly this revision keeps everything that the hash needs.
             return finished ? .finished : .more(pinning: read?.compactRevision ?? -1)
+        } between: {
+            if reader.isCold, let next = read?.next { reader.prefetch(from: next, waits: true) }
         }
         guard let read else { preconditionFailure("a hash that never began") }
         return (read.hash, read.compactRevision, read.revision)
@@ -45,7 +47,7 @@ struct HashRead {
     /// etcd looks for keys that exist at `revision`. If there are none, it hashes every record up to the compaction
     /// revision that compaction has kept. This special rule is copied to get equal hashes.
     private var hasLiveKeys = false
-    private var next = Revision(main: .min, sub: 0)
+    private(set) var next = Revision(main: .min, sub: 0)
 
     init(revision: Int64, compactRevision: Int64) {
         self.revision = revision
@@ -73,15 +75,17 @@ struct HashRead {
             stage = .hashing
         }
         var seen = 0
+        var bytes = 0
         var isPaused = false
         try store.scanRecords(from: next, &session) { found, isTombstone, record in
             if found.main > revision { return false }
-            if seen == chunk {
+            if seen == chunk || bytes >= store.configuration.rangeChunkBytes {
                 next = found
                 isPaused = true
                 return false
             }
             seen &+= 1
+            bytes &+= record.count
             if isHashed(found, isTombstone, record, store) {
                 add(found, isTombstone, record)
             }

@@ -79,6 +79,8 @@ struct HistoryRead {
     ) throws(MVCCError) -> Bool {
         if next > through { return true }
         var changes: [Change] = []
+        // A reader may reuse the memory of a record for the next one.
+        var copies = RecordBuffer.run(store.configuration)
         var main = next
         var seen = 0
         var failure: Revision?
@@ -94,6 +96,9 @@ struct HistoryRead {
                 bytesLeft &-= batch.bytes.count
                 batches.append(batch)
                 changes.removeAll(keepingCapacity: true)
+                if copies.recordBytes > store.configuration.rangeChunkBytes {
+                    copies = RecordBuffer.run(store.configuration)
+                }
             }
             next = main &+ 1
         }
@@ -112,7 +117,10 @@ struct HistoryRead {
                 return false
             }
             if keys(view.key) {
-                changes.append(Self.change(revision, isTombstone, record, view, store))
+                let copy = copies.append(revision, isTombstone: isTombstone, length: record.count)
+                var change = Self.change(revision, isTombstone, record, view, store)
+                change.move(to: copy)
+                changes.append(change)
             } else {
                 eventsLeft &-= 1
                 bytesLeft &-= record.count
@@ -123,6 +131,7 @@ struct HistoryRead {
             store.noteDamage(at: failure)
             throw .corruptRecord(failure)
         }
+        defer { withExtendedLifetime(copies) {} }
         if isPaused { return false }
         if !isDone {
             close()
@@ -147,5 +156,15 @@ struct HistoryRead {
             record: record, key: view.key, isDelete: isTombstone,
             created: !isTombstone && view.createRevision == revision.main, lease: view.lease,
             previous: previous)
+    }
+}
+
+extension Change {
+    /// Copies the record to memory of its length, and refers to the copy.
+    fileprivate mutating func move(to memory: UnsafeMutableRawPointer) {
+        guard let start = record.baseAddress else { return }
+        memory.copyMemory(from: start, byteCount: record.count)
+        key = UnsafeRawBufferPointer(start: memory + ((key.baseAddress ?? start) - start), count: key.count)
+        record = UnsafeRawBufferPointer(start: memory, count: record.count)
     }
 }

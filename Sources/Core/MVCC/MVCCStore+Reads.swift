@@ -12,9 +12,11 @@ enum ChunkOutcome {
 extension MVCCStore {
     /// Runs `step` under the read lock repeatedly until it is finished. Releases the lock between the steps; a pin
     /// then stops compaction from removing what is still to be read.
+    ///
+    /// - Parameter between: runs without the lock before each further step.
     func inChunks(
         _ reader: RecordReader,
-        _ step: (inout ReaderSession) throws(MVCCError) -> ChunkOutcome
+        _ step: (inout ReaderSession) throws(MVCCError) -> ChunkOutcome, between: () -> Void = {}
     ) throws(MVCCError) {
         var session = ReaderSession(reader)
         var pin: Int64?
@@ -32,6 +34,7 @@ extension MVCCStore {
             }
             session.close()
             lock.unlock()
+            between()
             lock.lockForReading()
             if epoch != startEpoch { throw .compacted(compactRevision: compactRevision) }
         }
@@ -60,12 +63,18 @@ extension MVCCStore {
         var read: RangeRead?
         var result: RangeResult?
         var chunks = 0
+        let loadsRecords = maxChunks == .max && reader.isCold
+        if loadsRecords, let first = try? reading({ Result { try beginRange(query) } }).get() {
+            load(for: first, maxBytes: query.maxBytes, reader)
+        }
         try inChunks(reader) { (session: inout ReaderSession) throws(MVCCError) -> ChunkOutcome in
             var resumed = if let read = read.take() { read } else { try beginRange(query) }
             chunks &+= 1
             if try resumed.step(self, &session, &writer) { result = resumed.result }
             read = resumed
             return result != nil || chunks == maxChunks ? .finished : .more(pinning: resumed.revision)
+        } between: {
+            if loadsRecords, let read { load(for: read, maxBytes: query.maxBytes, reader) }
         }
         return result
     }

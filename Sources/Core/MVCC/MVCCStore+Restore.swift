@@ -1,3 +1,4 @@
+import CMoonraftSupport
 import MoonraftKVCodec
 
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
@@ -20,14 +21,50 @@ package struct StoreContents: @unchecked Sendable {
         of reader: RecordReader, configuration: MVCCConfiguration
     ) throws(MVCCError) {
         self.init(configuration: configuration)
+        try add(from: .min, reader, skipsKnown: false)
+    }
+
+    /// Brings a loaded index up to date.
+    ///
+    /// - Parameters:
+    ///   - revision: the index has all records below it. No compaction may have passed it.
+    ///   - compacted: the last compaction whose deletes are complete.
+    /// - Throws: `.corruptRecord`.
+    package mutating func catchUp(from revision: Int64, with reader: RecordReader, compactedTo compacted: Int64)
+        throws(MVCCError)
+    {
+        try add(from: revision, reader, skipsKnown: true)
+        var cursor: [UInt8]? = []
+        var removed: [Revision] = []
+        while let key = cursor {
+            cursor = index.compactLeaf(at: key, revision: compacted, removed: &removed).next
+            removed.removeAll(keepingCapacity: true)
+        }
+    }
+
+    /// Whether the reader has the newest records of some keys from all over the index. Another history would not.
+    package func isSampleIn(_ reader: RecordReader, count: Int) -> Bool {
+        reader.begin()
+        defer { reader.end() }
+        var leaves: [IndexLeaf] = [index.lowerBound(UnsafeRawBufferPointer(start: nil, count: 0)).place.leaf]
+        while let next = leaves[leaves.count - 1].next { leaves.append(next) }
+        let live = leaves.filter { $0.live != 0 }
+        return stride(from: 0, to: live.count, by: max(1, live.count / count)).allSatisfy { position in
+            let entry = live[position].entry(live[position].live.trailingZeroBitCount)
+            return reader.get(entry.revision).map { moonraft_crc32c(0, $0.baseAddress, $0.count) } == entry.checksum
+        }
+    }
+
+    private mutating func add(from main: Int64, _ reader: RecordReader, skipsKnown: Bool) throws(MVCCError) {
         reader.begin()
         defer { reader.end() }
         var failure: Revision?
-        try reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
+        try reader.scan(from: Revision(main: main, sub: 0)) { revision, isTombstone, record in
             guard let view = Self.decode(record, at: revision, isTombstone: isTombstone) else {
                 failure = revision
                 return false
             }
+            if skipsKnown, let known = index.find(view.key), revision <= known.revision { return true }
             let growth = index.add(revision, isTombstone: isTombstone, view, record: record)
             note(revision, lease: view.lease, growth: growth)
             return true

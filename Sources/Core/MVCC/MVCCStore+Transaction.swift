@@ -154,12 +154,12 @@ extension MVCCStore {
         return failed == nil
     }
 
-    /// The record of a version, valid until `commit`; nil when it is damaged.
+    /// The record of a version, valid until the next record is read, or `commit`; nil when it is damaged.
     package func record(of metadata: KeyMetadata) -> UnsafeRawBufferPointer? {
         record(inTransaction: metadata.revision)
     }
 
-    /// The record at a revision from the metadata, valid until `commit`; nil when it is damaged.
+    /// The record at a revision from the metadata, valid until the next record is read, or `commit`; nil when it is damaged.
     package func record(inTransaction revision: Revision) -> UnsafeRawBufferPointer? {
         guard var session = transaction?.session else { preconditionFailure("record outside a transaction") }
         defer { transaction?.session = session }

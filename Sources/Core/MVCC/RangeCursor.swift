@@ -81,6 +81,7 @@ package final class RangeCursor {
         memoryBytes = max(memoryBytes, read.memoryBytes)
         let limit = store.configuration.maxSortBytes
         guard memoryBytes <= limit else { throw .sortTooLarge(limit: limit) }
+        if reader.isCold { store.load(for: read, maxBytes: maxBytes, reader) }
         var session = ReaderSession(reader)
         store.lock.lockForReading()
         defer {

@@ -98,6 +98,37 @@ struct RangeRead {
         return finished
     }
 
+    /// About the records that the next step reads. The caller must hold the lock.
+    func upcomingRecords(_ store: MVCCStore, maxKeys: Int, maxBytes: Int) -> [Revision] {
+        var revisions: [Revision] = []
+        var bytes = 0
+        func add(_ revision: Revision, size: Int) -> Bool {
+            revisions.append(revision)
+            bytes &+= size
+            return bytes < maxBytes
+        }
+        let readsNewest = !query.keysOnly && skippedBytes == nil
+        guard stage == .collecting else {
+            if readsNewest {
+                _ = candidates[written...].prefix(maxKeys).allSatisfy { add($0.revision, size: $0.recordSize) }
+            }
+            return revisions
+        }
+        let readsAll = query.isPlain ? readsNewest : query.sortTarget == SortTarget.value
+        let limit = query.isPlain ? (query.limit > 0 ? Int(clamping: query.limit) : nil) : query.fetchLimit
+        var left = (limit ?? .max) &- taken
+        guard !query.countOnly, left > 0 else { return [] }
+        _ = store.index.walk(
+            query.key, query.rangeEnd, after: resumeAfter, revision: revision, isCurrent: false, maxEntries: maxKeys
+        ) { place, version in
+            left &-= 1
+            let entry = place.entry
+            guard readsAll || version != entry.revision else { return left > 0 }
+            return add(version, size: Int(entry.recordSize)) && left > 0
+        }
+        return revisions
+    }
+
     private mutating func countStep(
         _ store: MVCCStore, _ isCurrent: Bool, _ maxKeys: Int
     ) -> Bool {
@@ -253,7 +284,8 @@ struct RangeRead {
         guard pause(paused) || (isCounted && taken == fetchLimit) else { return false }
         result.count = Int64(knownCount ?? counted)
         stage = .sorting
-        if maxKeys != .max, candidates.count > Self.maxKeysSortedInStep { return false }
+        // Before a step of their own, the chosen records can be loaded.
+        if maxKeys != .max, candidates.count > Self.maxKeysSortedInStep || session.reader.isCold { return false }
         endCollecting()
         return writeStep(store, &session, &writer, maxKeys, maxBytes)
     }

@@ -32,7 +32,7 @@ final class RecordBuffer {
 
     deinit { row.deallocate() }
 
-    private static func run(_ configuration: MVCCConfiguration) -> PendingRecords {
+    static func run(_ configuration: MVCCConfiguration) -> PendingRecords {
         PendingRecords(
             chunkBytes: configuration.recordChunkBytes,
             maxChunkBytes: configuration.maxRecordChunkBytes)

@@ -6,7 +6,8 @@ package protocol RecordReader: AnyObject {
     /// Starts or renews a read transaction. Always called while the store's lock is held, so a record that has been
     /// released from the record buffer is visible here.
     func begin()
-    /// The record at exactly this revision, valid until `end()`; nil when it is missing or damaged.
+    /// The record at exactly this revision; nil when it is missing or damaged. It is valid until the next record is read, or
+    /// `end()`. So are the records of a scan.
     func get(_ revision: Revision) -> UnsafeRawBufferPointer?
     /// Visits records with a revision >= `from` in ascending order, until `body` returns false.
     ///
@@ -15,6 +16,23 @@ package protocol RecordReader: AnyObject {
         from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
     /// Ends the current read transaction.
     func end()
+
+    /// Whether records may have to come from the disk. A thread that waits for one must hold no lock, and must not be an event loop.
+    var isCold: Bool { get }
+    /// Loads records into memory. Call it outside a read transaction and without the store's lock.
+    ///
+    /// - Parameter waits: false only starts to load them. Call it again until it returns true.
+    /// - Returns: whether all were in memory.
+    @discardableResult func prefetch(_ revisions: [Revision], waits: Bool) -> Bool
+    /// The same for about 2 MiB of the records from this one on.
+    @discardableResult func prefetch(from: Revision, waits: Bool) -> Bool
+}
+
+/// For readers whose records are always in memory.
+extension RecordReader {
+    package var isCold: Bool { false }
+    package func prefetch(_ revisions: [Revision], waits: Bool) -> Bool { true }
+    package func prefetch(from: Revision, waits: Bool) -> Bool { true }
 }
 
 /// A reader whose read transaction starts with the first record that is needed.

@@ -98,7 +98,7 @@ extension StateMachine {
     func put(
         _ request: PutRequestView, over previous: KeyMetadata, into writer: inout ByteWriter
     ) {
-        // The record stays valid until the commit, even if the transaction writes the key again.
+        // The record stays valid even if the transaction writes the key again.
         if request.prevKV, buildsResponse {
             if let record = store.record(of: previous) { writer.message(2, record) } else { hasReadDamage = true }
         }

@@ -15,7 +15,8 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// The oldest supported level. The numbers are stored and sent, and begin with the one that release 0.5 reports.
     case version05 = 32
     /// Histories have ids, and the alarm `otherHistory` exists. Scripts see every end of a lease, and have jobs. Logins of
-    /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it.
+    /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it. Databases
+    /// can have compressed records.
     case version06 = 33
 
     package static let oldest = allCases[0]
@@ -29,6 +30,9 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
         case .version06: "0.6"
         }
     }
+
+    /// Whether all members can read compressed records, which they may get in a snapshot.
+    package var allowsCompression: Bool { self >= .version06 }
 
     /// The highest level of this release that a number from another release includes.
     package init(atMost number: UInt32) { self = Self.allCases.last { $0.rawValue <= number } ?? .oldest }

@@ -20,16 +20,7 @@ package struct RequestCost: Equatable, Sendable {
     /// - Parameter maxSteps: counting stops soon after this many limited steps.
     package init(entry: [UInt8], in store: MVCCStore, maxSteps: Int) {
         entry.withUnsafeBytes { bytes in
-            guard let command = try? Command.parse(bytes) else { return }
-            switch command.kind {
-            case .put:
-                if let put = try? PutRequestView(command.body) { add(put, store) }
-            case .deleteRange:
-                if let delete = try? DeleteRangeRequestView(command.body) { add(delete, store) }
-            case .txn:
-                if let txn = try? TxnRequestView(command.body) { add(txn, store, maxSteps) }
-            default: break
-            }
+            if let operation = RequestOpView(entry: bytes) { add(operation, store, maxSteps) }
         }
     }
 
@@ -51,15 +42,17 @@ package struct RequestCost: Equatable, Sendable {
             limited.steps += store.steps(of: compare, maxSteps: maxSteps - limited.steps)
         }
         for branch in [txn.success, txn.failure] {
-            for operation in branch where limited.steps <= maxSteps {
-                switch operation {
-                case .range(let range): limited += store.cost(of: RangeQuery(range), maxSteps: maxSteps - limited.steps)
-                case .put(let put): add(put, store)
-                case .deleteRange(let delete): add(delete, store)
-                case .txn(let nested): add(nested, store, maxSteps)
-                case .none: break
-                }
-            }
+            for operation in branch where limited.steps <= maxSteps { add(operation, store, maxSteps) }
+        }
+    }
+
+    private mutating func add(_ operation: RequestOpView, _ store: MVCCStore, _ maxSteps: Int) {
+        switch operation {
+        case .range(let range): limited += store.cost(of: RangeQuery(range), maxSteps: maxSteps - limited.steps)
+        case .put(let put): add(put, store)
+        case .deleteRange(let delete): add(delete, store)
+        case .txn(let nested): add(nested, store, maxSteps)
+        case .none: break
         }
     }
 
@@ -92,14 +85,7 @@ package struct RequestCost: Equatable, Sendable {
 extension MVCCStore {
     /// Whether the command in a log entry puts a key that does not exist now, in any branch. Any thread, outside a batch.
     package func gainsKeys(by entry: [UInt8]) -> Bool {
-        entry.withUnsafeBytes { bytes in
-            guard let command = try? Command.parse(bytes) else { return false }
-            switch command.kind {
-            case .put: return (try? PutRequestView(command.body)).map { gainsKeys(by: .put($0)) } == true
-            case .txn: return (try? TxnRequestView(command.body)).map { gainsKeys(by: .txn($0)) } == true
-            default: return false
-            }
-        }
+        entry.withUnsafeBytes { RequestOpView(entry: $0).map(gainsKeys) == true }
     }
 
     private func gainsKeys(by operation: RequestOpView) -> Bool {

@@ -21,6 +21,8 @@ package struct StoredMeta: Equatable, Sendable {
     package var termStarts = TermStarts()
     /// See `StateMachine.origin`.
     package var origin: MemberID = 0
+    /// Whether the feature level lets a database have compressed records. ``changes`` does not write it.
+    package private(set) var allowsCompression = false
 
     package init() {}
 
@@ -46,6 +48,7 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(Self.revision(value), &finishedCompactRevision)
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
+        case StateKey.featureLevel: allowsCompression = FeatureLevel(atMost: UInt32(value.first ?? 0)).allowsCompression
         case StateKey.history: return Self.take(try? HistoryIdentity(value), &history)
         case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
         case StateKey.origin: return Self.take(StateBytes.number(value).map { MemberID($0) }, &origin)

@@ -63,6 +63,8 @@ extension NodeOptions {
 
         wal.segmentBytes = settings.storage.walSegmentBytes
         backend.checksums = settings.storage.checksums
+        backend.compression = settings.storage.compression
+        backend.memoryBytes = memory.bytes
         scrubInterval = settings.storage.corruptCheckTime == .zero ? nil : settings.storage.corruptCheckTime
         replica.historyComparisonInterval = scrubInterval
         backend.mapBytes = UInt64(settings.storage.mapBytes)

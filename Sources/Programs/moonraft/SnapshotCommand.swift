@@ -4,6 +4,7 @@
 import ArgumentParser
 import MoonraftBackup
 import MoonraftBase
+import MoonraftBolt
 import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
@@ -169,6 +170,10 @@ struct SnapshotSaveCommand: ParsableCommand {
         }
         let outcome = try SnapshotSave.run(NodeOptions(loaded.configuration), to: path, format: format)
         print("Snapshot saved at \(path)")
+        let quota = loaded.configuration.storage.quotaBytes.map(Int64.init)
+        if format == .etcd, let text = quotaWarning(forExportOf: outcome.byteCount, quotaBytes: quota) {
+            warn("warning: \(text)")
+        }
         if outcome.missingEntries > 0 {
             warn(
                 """

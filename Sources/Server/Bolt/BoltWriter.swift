@@ -8,13 +8,16 @@ import MoonraftDisk
 /// Buckets must come in the order of their names, and the keys of a bucket in ascending order.
 package struct BoltWriter {
     package static let pageBytes = 4096
+    /// Takes bytes and their offset in the file. They ascend without gaps, except that the first pages come last.
+    package typealias Output = (_ bytes: [UInt8], _ offset: UInt64) throws(DiskError) -> Void
+
     /// Pages 0 and 1 are the meta pages, page 2 is the empty free list.
     private static let firstPage: UInt64 = 3
     private static let bufferBytes = 1 << 20
 
-    private let disk: any Disk
-    private let file: DiskFile
-    /// Full pages that are not in the file yet. The last one ends at page `nextPage`.
+    /// Nil while the writer only measures.
+    private let output: Output?
+    /// Full pages that have not been passed on yet. The last one ends at page `nextPage`.
     private var buffer: [UInt8] = []
     private var nextPage = Self.firstPage
     private var buckets: [(name: [UInt8], root: UInt64)] = []
@@ -24,9 +27,21 @@ package struct BoltWriter {
 
     /// - Parameter file: a new, empty file.
     package init(_ file: DiskFile, on disk: any Disk) {
-        self.disk = disk
-        self.file = file
-        buffer.reserveCapacity(Self.bufferBytes + Self.pageBytes)
+        self.init { bytes, offset throws(DiskError) in try disk.write(file, at: offset, bytes) }
+    }
+
+    /// - Parameter output: nil to learn only the length and the ``firstPages`` of a file.
+    package init(output: Output?) { self.output = output }
+
+    /// The meta pages and the free list. They depend on all other pages, so they are known only after ``finish()``.
+    package private(set) var firstPages: [UInt8] = []
+
+    /// Adds a pair to the current bucket of a writer without an output.
+    package mutating func measure(key: UnsafeRawBufferPointer, valueBytes: Int) throws(DiskError) {
+        precondition(output == nil, "a value is missing")
+        if !leaf.hasRoom(for: key.count + valueBytes) { try writeLeaf() }
+        leaf.add(key, UnsafeRawBufferPointer(start: nil, count: 0), flags: 0)
+        leaf.omittedBytes += valueBytes
     }
 
     /// Adds a pair to the current bucket.
@@ -61,7 +76,8 @@ package struct BoltWriter {
         var start = Self.metaPage(0, root: root, pageCount: nextPage, transaction: 2)
         start += Self.metaPage(1, root: root, pageCount: nextPage, transaction: 1)
         Node(BoltFormat.freeList).append(asPage: 2, to: &start)
-        try disk.write(file, at: 0, start)
+        firstPages = start
+        try output?(start, 0)
         return nextPage * UInt64(Self.pageBytes)
     }
 
@@ -125,14 +141,15 @@ package struct BoltWriter {
 
     private mutating func write(_ node: Node) throws(DiskError) -> UInt64 {
         let page = nextPage
-        nextPage += UInt64(node.append(asPage: page, to: &buffer))
+        nextPage += UInt64(node.pageCount)
+        if output != nil { node.append(asPage: page, to: &buffer) }
         if buffer.count >= Self.bufferBytes { try flush() }
         return page
     }
 
     private mutating func flush() throws(DiskError) {
         if buffer.isEmpty { return }
-        try disk.write(file, at: nextPage * UInt64(Self.pageBytes) - UInt64(buffer.count), buffer)
+        try output?(buffer, nextPage * UInt64(Self.pageBytes) - UInt64(buffer.count))
         buffer.removeAll(keepingCapacity: true)
     }
 }
@@ -146,16 +163,19 @@ private struct Node {
 
     init(_ kind: UInt16) { self.kind = kind }
 
+    /// The bytes of values that were only measured.
+    var omittedBytes = 0
+
     var count: Int { heads.count }
+    private var usedBytes: Int { BoltFormat.headerBytes + count * BoltFormat.elementBytes + data.count + omittedBytes }
+    var pageCount: Int { (usedBytes + BoltWriter.pageBytes - 1) / BoltWriter.pageBytes }
 
     var lastPage: UInt64 { heads.last?.page ?? 0 }
     var firstKey: [UInt8] { [UInt8](data.prefix(Int(heads.first?.keyBytes ?? 0))) }
 
     /// Whether another element fits. An element that is longer than a page gets pages of its own.
     func hasRoom(for bytes: Int) -> Bool {
-        count == 0
-            || BoltFormat.headerBytes + (count + 1) * BoltFormat.elementBytes + data.count + bytes
-                <= BoltWriter.pageBytes
+        count == 0 || usedBytes + BoltFormat.elementBytes + bytes <= BoltWriter.pageBytes
     }
 
     mutating func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, flags: UInt32) {
@@ -172,16 +192,12 @@ private struct Node {
     mutating func clear() {
         heads.removeAll(keepingCapacity: true)
         data.removeAll(keepingCapacity: true)
+        omittedBytes = 0
     }
 
     /// Appends the complete page with this number, and the pages that follow it if the content is longer.
-    ///
-    /// - Returns: the number of pages.
-    @discardableResult
-    func append(asPage number: UInt64, to bytes: inout [UInt8]) -> Int {
-        let used = BoltFormat.headerBytes + count * BoltFormat.elementBytes + data.count
-        let pages = (used + BoltWriter.pageBytes - 1) / BoltWriter.pageBytes
-        Self.appendHeader(number, kind, count: count, pages: pages, to: &bytes)
+    func append(asPage number: UInt64, to bytes: inout [UInt8]) {
+        Self.appendHeader(number, kind, count: count, pages: pageCount, to: &bytes)
         var position = count * BoltFormat.elementBytes
         for head in heads {
             if kind == BoltFormat.leaf {
@@ -198,8 +214,7 @@ private struct Node {
             position += Int(head.keyBytes) + Int(head.valueBytes) - BoltFormat.elementBytes
         }
         bytes += data
-        bytes += repeatElement(0, count: pages * BoltWriter.pageBytes - used)
-        return pages
+        bytes += repeatElement(0, count: pageCount * BoltWriter.pageBytes - usedBytes)
     }
 
     static func appendHeader(_ number: UInt64, _ kind: UInt16, count: Int, pages: Int, to bytes: inout [UInt8]) {

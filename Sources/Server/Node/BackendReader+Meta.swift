@@ -13,3 +13,12 @@ extension BackendReader {
         return isSound ? meta : nil
     }
 }
+
+extension Backend {
+    /// Bucket `meta` as of the last commit; nil if a value is malformed.
+    package func committedMeta() throws(BackendError) -> StoredMeta? {
+        let reader = try makeReader()
+        try reader.renew()
+        return try reader.storedMeta()
+    }
+}

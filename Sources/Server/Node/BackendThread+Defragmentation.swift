@@ -1,8 +1,8 @@
 // Defragmentation: rebuilds the backend's file without its free pages while the node keeps serving
 // (Storage/Backend/BackendRebuild.swift).
 //
-// A separate thread copies the records, a few megabytes at a time. While clients write, it pauses between steps, because
-// the log uses the same disk. The backend thread does the last steps: commits wait for them, clients do not.
+// A separate thread copies the records, a few megabytes at a time. It gives way to the log, which
+// uses the same disk. The backend thread does the last steps: commits wait for them, clients do not.
 
 import Glibc
 import MoonraftBase
@@ -43,7 +43,8 @@ extension BackendThread {
                 guard before.freePages > 0 || converts else { return done(.done) }
                 let directory = backend.path
                 try DiskSpace.check(directory, for: before.inUseBytes)
-                let rebuild = try BackendRebuild(of: backend, checksums: checksums)
+                let rebuild = try BackendRebuild(
+                    of: backend, checksums: checksums, mayBeginCompression: mayBeginCompression)
                 rebuildNotes.withLock { $0 = RebuildState() }
                 let start = Instant.now
                 status.defragmentedBytes.store(0, ordering: .relaxed)
@@ -92,7 +93,6 @@ extension BackendThread {
         do {
             while true {
                 let start = Instant.now
-                let applied = status.appliedIndex.load(ordering: .relaxed)
                 let notes = rebuildNotes.withLock { ($0?.isInterrupted ?? true, $0?.deleted.count ?? 0) }
                 if notes.0 { return .interrupted }
                 if notes.1 > Self.maxNotedDeletions {
@@ -102,9 +102,7 @@ extension BackendThread {
                 let bytes = try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes)
                 status.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
                 if bytes < Self.rebuildStepBytes { return nil }
-                if status.appliedIndex.load(ordering: .relaxed) == applied { continue }
-                // Leave half of the disk's time to the clients that write.
-                usleep(UInt32(clamping: (Instant.now - start).wholeMicroseconds))
+                status.background.giveWay(after: start)
             }
         } catch {
             return failure(error)
@@ -139,7 +137,7 @@ extension BackendThread {
             return self.failure(error)
         }
         do throws(BackendError) { try rebuild.takePlace() } catch { fatal("\(error)") }
-        backend.releaseReplaced()
+        freeReplacedFiles()
         publishSizes()
         return .done
     }

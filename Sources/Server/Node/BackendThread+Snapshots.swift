@@ -68,10 +68,7 @@ extension BackendThread {
                         state: BackendStateReader(reader: state, fatal: fatal), contents: contents
                     ) { [self] in
                         replacement.activate()
-                        performWithoutLimit { [self] backend in
-                            backend.releaseReplaced()
-                            publishSizes()
-                        }
+                        performWithoutLimit { [self] _ in publishSizes() }
                     })
             } catch {
                 fatal("snapshot \"\(file)\": \(error)")

@@ -103,6 +103,7 @@ final class BackendThread: Sendable {
     private func run() {
         var batch: [Job] = []
         var writtenBytes = 0
+        let reader = try? LMDBRecordReader(backend, fatal: fatal)
         while true {
             batch.removeAll(keepingCapacity: true)
             jobs.take(into: &batch, deadline: Instant.now + .seconds(1))
@@ -113,7 +114,7 @@ final class BackendThread: Sendable {
             for job in batch {
                 switch job {
                 case .commit(let pending):
-                    write(pending)
+                    write(pending, reader)
                     writtenBytes += pending.records?.recordBytes ?? 0
                 case .install(let file, let keptPath, let store, let done):
                     installNow(file, keepingOldAs: keptPath, store, done)
@@ -121,14 +122,18 @@ final class BackendThread: Sendable {
                 case .stop: return
                 }
             }
+            freeReplacedFiles()
+            backend.watchPageFaults(now: Instant.now)
             for overrun in backend.enforceReadLimits(now: Instant.now) { report(.longReadEnded(overrun)) }
         }
     }
 
-    private func write(_ pending: PendingCommit) {
+    private func write(_ pending: PendingCommit, _ deletionReader: LMDBRecordReader?) {
         let start = Instant.now
+        // Deleting a record reads its pages.
+        if let deletionReader, deletionReader.isCold { deletionReader.prefetch(pending.deletedRevisions, waits: true) }
         do throws(BackendError) {
-            try backend.update { transaction throws(BackendError) in
+            try backend.update(mayBeginCompression: mayBeginCompression) { transaction throws(BackendError) in
                 try transaction.write(pending)
             }
         } catch {
@@ -140,11 +145,20 @@ final class BackendThread: Sendable {
         let elapsed = Instant.now - start
         commitDurations.observe(elapsed)
         if !pending.deletedRevisions.isEmpty { status.maintenance.compactionCommit.observe(elapsed) }
-        // Frees the files that an installed snapshot or a rebuild replaced, once no reader uses them.
-        backend.releaseReplaced()
+        status.committedRecordBytes.wrappingAdd(pending.records?.recordBytes ?? 0, ordering: .relaxed)
         if elapsed > slowTime { onSlow(elapsed) }
         publishSizes()
         onCommitted(pending)
+    }
+
+    var mayBeginCompression: Bool { status.featureLevel.allowsCompression }
+
+    /// Frees the files that an installed snapshot or a rebuild has replaced, once no reader uses them.
+    func freeReplacedFiles() {
+        let files = backend.releaseReplaced()
+        if !files.isEmpty {
+            DeletedFiles.free(files.map(\.descriptor), status.background) { withExtendedLifetime(files) {} }
+        }
     }
 
     func publishSizes() {

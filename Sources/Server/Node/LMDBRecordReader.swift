@@ -48,8 +48,7 @@ package final class LMDBRecordReader: RecordReader {
     package func scan(
         from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
     ) throws(MVCCError) {
-        // Keys are compared as unsigned numbers, so a negative start would sort after every record.
-        var position = RevisionKey(main: max(0, from.main), sub: max(0, from.sub))
+        var position = RevisionKey(from)
         var isSound = true
         var turn = recordsPerTurn
         do throws(BackendError) {
@@ -79,6 +78,32 @@ package final class LMDBRecordReader: RecordReader {
     }
 
     package func end() { reader.reset() }
+
+    package var isCold: Bool { reader.isCold }
+
+    @discardableResult
+    package func prefetch(_ revisions: [Revision], waits: Bool) -> Bool {
+        if revisions.isEmpty { return true }
+        let lastOld = reader.lastOldRevision
+        let old = revisions.filter { $0.main <= lastOld }
+        if old.isEmpty { return true }
+        begin()
+        defer { end() }
+        // In the order of the file, neighbours share their reads.
+        return reader.prefetch(old.sorted().map(RevisionKey.init), waits ? .waiting : .starting)
+    }
+
+    @discardableResult
+    package func prefetch(from: Revision, waits: Bool) -> Bool {
+        begin()
+        defer { end() }
+        return reader.prefetch(from: RevisionKey(from), waits ? .waiting : .starting).wasInMemory
+    }
+}
+
+extension RevisionKey {
+    /// Keys are compared as unsigned numbers, so a negative revision would sort after every record.
+    fileprivate init(_ revision: Revision) { self.init(main: max(0, revision.main), sub: max(0, revision.sub)) }
 }
 
 extension Revision {

@@ -101,7 +101,7 @@ final class LogWriter: Sendable {
         let start = Instant.now
         var recordedAt = start
         wal.withLock { box in
-            let held = HeldSegments(in: box.wal.directory)
+            let held = HeldSegments(in: box.wal.directory, status.background)
             do { try box.wal.release(release) { recordedAt = Instant.now } } catch { fatal("\(error)") }
             _ = consume held
         }
@@ -175,6 +175,7 @@ final class LogWriter: Sendable {
                     // With direct I/O the write waits for the disk too. Alerts on slow syncs must see that time.
                     let elapsed = Instant.now - begun
                     syncDurations.observe(elapsed)
+                    status.background.noteSync(elapsed, endedAt: begun + elapsed)
                     lastSync.store(elapsed.wholeNanoseconds, ordering: .relaxed)
                     if elapsed > slowTime { onSlow(elapsed) }
                 }

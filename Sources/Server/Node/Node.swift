@@ -30,7 +30,7 @@ package final class Node: Sendable {
     package let report: LogEventHandler
     /// Log entries that were replayed at start.
     package let replayedEntries: Int
-    /// Whether the start took the key index from the last stop, instead of reading all records.
+    /// Whether the start took the key index from a checkpoint, instead of reading all records.
     package let usesSavedIndex: Bool
 
     /// Whether this member is the only voter, according to its data at start.
@@ -47,6 +47,7 @@ package final class Node: Sendable {
     private let backend: BackendThread
     private let hashes: HashThread
     private let scrubber: Scrubber
+    private let checkpoints: IndexCheckpoints
     private let files: ReceivedSnapshots
     private let fatal: FatalHandler
     private let disk: OpenDirectory
@@ -134,6 +135,8 @@ package final class Node: Sendable {
             scrubber = Scrubber(backend, replica: mailbox, interval: options.scrubInterval)
             // A start from a saved index has read neither the records nor their pages.
             if usesSavedIndex { scrubber.hurry() }
+            checkpoints = IndexCheckpoints(
+                opened.savedIndex, store: opened.machine.store, backend: opened.backend, status: status, report: report)
             hashes = HashThread(
                 backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox, scrubber: scrubber
             )
@@ -182,6 +185,7 @@ package final class Node: Sendable {
         backend.start()
         hashes.start()
         scrubber.start()
+        checkpoints.start()
         let thread = OwnedThread(name: "replica") { [self, handover = Handover(opened)] in
             let opened = handover.value
             let parts = ReplicaParts(
@@ -239,6 +243,7 @@ package final class Node: Sendable {
     package func stop() -> HistorySummary? {
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
+        checkpoints.stop()
         scrubber.stop()
         hashes.stop()
         backend.stop()
@@ -451,7 +456,7 @@ private final class OpenDirectory: @unchecked Sendable {
     /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.
     func close(isDamaged: Bool) {
         owner.assertCurrent()
-        if !isDamaged { index.save(replica.machine) }
+        if isDamaged { index.remove() } else { index.save(atStop: replica.machine.store) }
         try? directory.close()
     }
 }

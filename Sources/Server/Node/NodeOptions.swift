@@ -32,8 +32,10 @@ package struct NodeOptions: Sendable {
     package var machine = StateMachineConfiguration()
     /// The maximum number of requests queued for the replica (`limits.replica-mailbox`).
     package var mailboxCapacity = NodeConfiguration().limits.replicaMailbox
-    /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
+    /// A store with this many records keeps a checkpoint of its key index. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000
+    /// So does a store whose database file has this size.
+    package var savedIndexFileBytes = 256 << 20
     /// Every record is verified once in this time; nil for a constant low rate (`corrupt-check-time`).
     package var scrubInterval: Duration?
     /// Syncs and commits longer than this are reported; `.never` turns that off (`log.slow-disk`).

@@ -79,6 +79,9 @@ import Synchronization
     package let damageFindings = Atomic<UInt64>(0)
     package let repairs = Atomic<UInt64>(0)
     package let hashComparisons = Atomic<UInt64>(0)
+    package let background = BackgroundPacer()
+    /// The plain bytes of the records that this process has committed to the backend.
+    let committedRecordBytes = Atomic(0)
     /// Complete passes of the scrub, and the bytes of records that it has verified.
     package let scrubs = Atomic<UInt64>(0)
     package let scrubbedBytes = Atomic<UInt64>(0)

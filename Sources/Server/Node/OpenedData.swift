@@ -145,7 +145,7 @@ private struct OpenedDatabase {
     init(
         _ directory: DataDirectory, _ savedIndex: SavedIndex, _ options: NodeOptions, _ fatal: @escaping FatalHandler
     ) throws {
-        let (backend, saved) = try savedIndex.load { checksRecords in
+        let (backend, saved) = try savedIndex.load(fatal: fatal) { checksRecords in
             try Backend(path: directory.database, configuration: options.backend, checksRecords: checksRecords)
         }
         self.backend = backend

@@ -1,4 +1,5 @@
-// The key index of a large store, from a clean stop to the next start (docs/internals/storage-format.md, section 2.3).
+// A checkpoint of the key index of a large store, so that a start need not read all records (docs/internals/storage-format.md,
+// section 2.3).
 //
 // The file is only a cache. It is not synced, and the member indexes its records again if anything about it is in doubt.
 
@@ -10,93 +11,209 @@ import MoonraftStateMachine
 import MoonraftStorage
 import Synchronization
 
-/// Writes and reads `DATA/member/index`.
+/// Writes and reads `DATA/member/index`. One thread at a time may use it.
 final class SavedIndex: Sendable {
+    /// What a checkpoint covers.
+    struct Coverage: Equatable {
+        /// The inode of the database file.
+        var file: UInt64
+        /// It has all records below this revision.
+        var firstRevision: Int64
+        /// It has no record above this one.
+        var lastRevision: Int64
+        var compactRevision: Int64
+
+        /// Whether the records from `firstRevision` on make it the index of a database. A later compaction may have deleted
+        /// a tombstone among these, and nothing would then tell that its key is gone.
+        func fits(file: UInt64, _ meta: StoredMeta) -> Bool {
+            file == self.file && meta.currentRevision >= lastRevision && meta.compactRevision <= firstRevision
+                && meta.finishedCompactRevision >= compactRevision
+        }
+    }
+
+    private static let magic = Array("moonraft index 4".utf8)
     private static let blockBytes = 256 << 10
     /// Only a longer key makes a block longer than `blockBytes`.
     private static let maxBlockBytes = 64 << 20
+    private static let sampledKeys = 64
+    /// A start from a checkpoint does not check the pages of the records, and a damaged one can crash the process before the
+    /// scrub finds it. So after this many such starts without a complete scrub, the next one checks them.
+    private static let maxUnverifiedStarts = 3
 
+    private let disk = PosixDisk()
     private let path: String
+    /// This file says how the last run has ended: `stopped` and the stamp of the database, or `unverified` and a count.
+    private let notePath: String
     private let databaseFile: String
     private let options: NodeOptions
-    private let loaded = Mutex<(contents: StoreContents, appliedIndex: [UInt8])?>(nil)
+    private let loaded = Mutex<(contents: StoreContents, coverage: Coverage)?>(nil)
+    /// What the file covers; nil without one.
+    let coverage = Mutex<Coverage?>(nil)
 
     init(_ directory: DataDirectory, _ options: NodeOptions) {
         path = directory.index
+        notePath = directory.index + ".note"
         databaseFile = BackendFiles.data(directory.database)
         self.options = options
     }
 
-    /// Saves the index of a large store. Call it after the last commit, when no thread changes `machine` any more.
-    func save(_ machine: StateMachine) {
-        // The next start must find those records, or nothing would ever delete them.
-        if machine.store.hasObsoleteRecords { return }
-        guard machine.store.recordCount >= options.savedIndexRecords, let stamp = stamp() else { return }
-        do {
-            let file = try BlockFile(path, .createNew)
-            try stamp.withUnsafeBytes(file.write)
-            try withUnsafeBytes(of: machine.appliedIndex.bigEndian, file.write)
-            try machine.store.writeIndex(blockBytes: Self.blockBytes, file.write)
-        } catch {
-            // The disk may be full.
-            try? PosixDisk().remove(path)
-        }
+    // MARK: Writing
+
+    /// The inode of the database file.
+    var file: UInt64 { UInt64(databaseStatus.st_ino) }
+
+    func isWorthSaving(_ store: MVCCStore) -> Bool {
+        store.recordCount >= options.savedIndexRecords || databaseStatus.st_size >= options.savedIndexFileBytes
     }
 
-    /// Runs `open` and reads the saved index at the same time, because both take a while. Removes the file.
+    /// Writes a new checkpoint beside the old one. ``publish(_:)`` or ``discard()`` it.
     ///
-    /// - Parameter open: is passed whether it must check the pages of the records. If no program has written the
-    ///   database since the stop, that can wait.
-    /// - Returns: the backend, and the index of its records if that was saved. With an index, the caller must
+    /// - Parameter step: called after each block. It may pause, or throw to give up.
+    /// - Returns: nil if a compaction or another database file has made it useless.
+    func write(_ store: MVCCStore, step: () throws -> Void = {}) throws -> Coverage? {
+        var coverage = Coverage(
+            file: file, firstRevision: store.currentRevision, lastRevision: 0, compactRevision: store.compactRevision)
+        do {
+            discard()
+            // The file is smaller than the index in memory.
+            try DiskSpace.check(parentDirectory(of: path), for: UInt64(store.indexBytesInUse))
+            let blocks = try BlockFile(path + ".part", .createNew)
+            try Self.magic.withUnsafeBytes(blocks.write)
+            try store.writeIndex(blockBytes: Self.blockBytes) { block in
+                try blocks.write(block)
+                try step()
+            }
+            coverage.lastRevision = store.currentRevision
+            try blocks.write(UnsafeRawBufferPointer(start: nil, count: 0))
+            let numbers = [
+                Int64(bitPattern: coverage.file), coverage.firstRevision, coverage.lastRevision,
+                coverage.compactRevision,
+            ]
+            try numbers.map(\.littleEndian).withUnsafeBytes(blocks.write)
+            if store.compactRevision == coverage.compactRevision, file == coverage.file { return coverage }
+        } catch {
+            discard()
+            throw error
+        }
+        discard()
+        return nil
+    }
+
+    func publish(_ written: Coverage) {
+        if (try? disk.rename(path + ".part", to: path)) != nil { coverage.withLock { $0 = written } }
+    }
+
+    func discard() { try? disk.remove(path + ".part") }
+
+    func remove() {
+        coverage.withLock { $0 = nil }
+        try? disk.remove(path)
+    }
+
+    /// Saves the index of a large store. Call it after the last commit, when no thread changes `store` any more.
+    func save(atStop store: MVCCStore) {
+        guard isWorthSaving(store) else { return remove() }
+        // During a compaction the index lacks records that still have to be deleted. An earlier checkpoint has them.
+        if store.scheduledCompactRevision == nil, let written = try? write(store) { publish(written) }
+        note("stopped \(stamp)")
+    }
+
+    /// Call it when all pages have been checked.
+    func noteVerified() { try? disk.remove(notePath) }
+
+    private func note(_ text: String) {
+        try? disk.remove(notePath)
+        try? Array(text.utf8).withUnsafeBytes(BlockFile(notePath, .createNew).write)
+    }
+
+    // MARK: Reading
+
+    /// Runs `open` and reads the checkpoint at the same time, because both take a while.
+    ///
+    /// - Parameter open: is passed whether it must check the pages of the records.
+    /// - Returns: the backend, and the index of its records if the checkpoint fits. With an index, the caller must
     ///   scrub the file at once.
-    func load(while open: (_ checksRecords: Bool) throws -> Backend) throws -> (Backend, StoreContents?) {
-        guard let stamp = stamp(), (try? BlockFile(path, .read).read(atMost: stamp.count)) == stamp else {
-            try? PosixDisk().remove(path)
+    func load(
+        fatal: @escaping FatalHandler, while open: (_ checksRecords: Bool) throws -> Backend
+    ) throws -> (Backend, StoreContents?) {
+        discard()
+        guard let starts = unverifiedStarts, starts < Self.maxUnverifiedStarts, access(path, F_OK) == 0 else {
+            remove()
+            noteVerified()
             return (try open(true), nil)
         }
-        let thread = OwnedThread(name: "index") { [self] in
-            try? read(stamp)
-            try? PosixDisk().remove(path)
-        }
+        note("unverified \(starts + 1)")
+        let thread = OwnedThread(name: "index") { [self] in try? read() }
         defer { thread.join() }
         let backend = try open(false)
         thread.join()
-        if let (contents, appliedIndex) = loaded.withLock({ $0.take() }),
-            try Self.belongs(contents, appliedIndex, to: backend)
+        if case (var contents, let found)? = loaded.withLock({ $0.take() }),
+            try catchUp(&contents, found, with: backend, fatal)
         {
+            coverage.withLock { $0 = found }
             return (backend, contents)
         }
+        remove()
+        noteVerified()
         try BackendCheck(backend).run()
         return (backend, nil)
     }
 
-    private static func belongs(_ contents: StoreContents, _ appliedIndex: [UInt8], to backend: Backend) throws -> Bool
-    {
-        // A member can stop while a snapshot has replaced its database, but not yet its index.
-        let reader = try backend.makeReader()
-        try reader.renew()
-        let stored = try Array(StateKey.appliedIndex.utf8).withUnsafeBytes { try reader.get(.meta, key: $0) }
-        // The count also shows that the file was complete.
-        return try stored?.elementsEqual(appliedIndex) == true && reader.count(.key) == contents.recordCount
+    /// Nil if another program has written the database since a clean stop.
+    private var unverifiedStarts: Int? {
+        guard let bytes = try? BlockFile(notePath, .read).read(atMost: 256) else { return 0 }
+        let text = String(decoding: bytes, as: UTF8.self)
+        if text.hasPrefix("stopped") { return text == "stopped \(stamp)" ? 0 : nil }
+        return text.split(separator: " ").last.flatMap { Int($0) }
     }
 
-    private func read(_ stamp: [UInt8]) throws {
-        let file = try BlockFile(path, .read)
-        let limit = Self.maxBlockBytes
-        guard try file.read(atMost: limit) == stamp, let appliedIndex = try file.read(atMost: 8) else { return }
+    private func catchUp(
+        _ contents: inout StoreContents, _ found: Coverage, with backend: Backend, _ fatal: @escaping FatalHandler
+    ) throws -> Bool {
+        let state = try backend.makeReader()
+        try state.renew()
+        guard let meta = try state.storedMeta(), found.fits(file: file, meta) else { return false }
+        let records = try LMDBRecordReader(backend, fatal: fatal)
+        guard
+            (try? contents.catchUp(from: found.firstRevision, with: records, compactedTo: meta.finishedCompactRevision))
+                != nil
+        else { return false }
+        // An interrupted compaction has deleted some records. It runs again, and removes them from the index too.
+        let surplus = try contents.recordCount - state.count(.key)
+        let isCompacting = meta.scheduledCompactRevision > meta.finishedCompactRevision
+        return (surplus == 0 || (surplus > 0 && isCompacting)) && contents.isSampleIn(records, count: Self.sampledKeys)
+    }
+
+    private func read() throws {
+        let blocks = try BlockFile(path, .read)
+        guard try blocks.read(atMost: Self.magic.count) == Self.magic else { return }
         var loader = IndexLoader(configuration: options.store)
-        while let block = try file.read(atMost: limit) {
-            guard block.withUnsafeBytes({ loader.add($0) }) else { return }
+        while true {
+            guard let block = try blocks.read(atMost: Self.maxBlockBytes), block.withUnsafeBytes({ loader.add($0) })
+            else { return }
+            if block.isEmpty { break }
         }
-        loaded.withLock { [contents = loader.contents] in $0 = (contents, appliedIndex) }
+        guard let end = try blocks.read(atMost: 32), end.count == 32 else { return }
+        let numbers = end.withUnsafeBytes { bytes in
+            (0..<4).map { Int64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8 * $0, as: Int64.self)) }
+        }
+        let found = Coverage(
+            file: UInt64(bitPattern: numbers[0]), firstRevision: numbers[1], lastRevision: numbers[2],
+            compactRevision: numbers[3])
+        loaded.withLock { [contents = loader.contents] in $0 = (contents, found) }
     }
 
-    /// Identifies the format and the database file. It changes when any program writes or replaces that file.
-    private func stamp() -> [UInt8]? {
+    /// All zeros if there is no database.
+    private var databaseStatus: stat {
         var status = stat()
-        guard stat(databaseFile, &status) == 0 else { return nil }
-        let time = status.st_mtim
-        return Array("moonraft index 3 \(status.st_ino) \(status.st_size) \(time.tv_sec) \(time.tv_nsec)".utf8)
+        stat(databaseFile, &status)
+        return status
+    }
+
+    /// It changes when any program writes or replaces the database file.
+    private var stamp: String {
+        let status = databaseStatus
+        return "\(status.st_ino) \(status.st_size) \(status.st_mtim.tv_sec) \(status.st_mtim.tv_nsec)"
     }
 }
 

@@ -12,7 +12,7 @@ import Synchronization
 /// One thread of low priority that reads the whole file again and again.
 final class Scrubber: Sendable {
     private enum Signal: Sendable {
-        /// Verify everything now, at full speed.
+        /// Verify everything now, as fast as the log allows.
         case hurry
         /// The same, and post this input if the file is intact. A running pass is completed first.
         case verify(ReplicaInput)
@@ -108,6 +108,7 @@ final class Scrubber: Sendable {
             let bytes = scrub.byteCount &- min(before, scrub.byteCount)
             status.scrubbedBytes.wrappingAdd(bytes, ordering: .relaxed)
             let pause = isHurried || scrub.isFinished ? .zero : time(for: bytes)
+            if pause == .zero { status.background.giveWay(after: start) }
             guard wait(until: start + pause, &schedule) else { return }
         }
         status.scrubs.wrappingAdd(1, ordering: .relaxed)

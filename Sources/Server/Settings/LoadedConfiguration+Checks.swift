@@ -204,9 +204,7 @@ extension LoadedConfiguration {
             warnings.append(
                 "limits.max-request-bytes is \(SettingText.text(size: request)), more than the recommended 10MiB")
         }
-        if let quota = configuration.storage.quotaBytes, quota > 8 << 30 {
-            warnings.append("storage.quota is \(SettingText.text(size: quota)), more than the recommended 8GiB")
-        }
+
     }
 
     private func checkWeights() throws(ConfigurationError) {

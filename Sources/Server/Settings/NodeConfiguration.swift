@@ -143,6 +143,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var backendBatchInterval = ReplicaConfiguration().backendInterval
         package var backendBatchLimit = ReplicaConfiguration().backendBatchRecords
         package var checksums = BackendConfiguration().checksums
+        package var compression = BackendConfiguration().compression
         package var corruptCheckTime = Duration.zero
         package var mapBytes = Int(BackendConfiguration().mapBytes)
         package var readerTimeout = BackendConfiguration().readerTimeout

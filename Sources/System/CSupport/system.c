@@ -15,6 +15,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -91,6 +92,8 @@ int moonraft_thread_set_batch(void) {
 }
 
 void moonraft_return_free_memory(void) { malloc_trim(0); }
+
+void moonraft_page_out(void *start, size_t length) { madvise(start, length, MADV_PAGEOUT); }
 
 int moonraft_open(const char *path, int flags, unsigned int mode) {
     int descriptor;

@@ -1,6 +1,7 @@
 import CMoonraftLMDB
 import CMoonraftSupport
 import Glibc
+import MoonraftBase
 import MoonraftDisk
 
 /// Space statistics of a backend.
@@ -20,8 +21,8 @@ package struct BackendSizes: Equatable, Sendable {
 /// therefore limit the time between `renew` and `reset`, or use a ``LongRead``.
 package final class Backend: Sendable {
     /// The newest format version of the buckets' contents, stored in `meta` under `formatKey`. Its records have
-    /// checksums.
-    package static let formatVersion = BackendFormat.newestVersion
+    /// checksums and may be compressed.
+    package static let formatVersion = BackendFormat.compressedVersion
     /// The format without checksums.
     package static let plainFormatVersion = BackendFormat.plainVersion
     /// The value is the version as a big-endian u32.
@@ -37,6 +38,12 @@ package final class Backend: Sendable {
 
     /// Whether the records of the current file have checksums.
     package var hasChecksums: Bool { environment.hasChecksums }
+
+    /// Differs for each file that this process has opened.
+    package var fileNumber: UInt64 { environment.number }
+
+    /// The writer's thread calls this about once a second or more often (``PageCache``).
+    package func watchPageFaults(now: Instant) { environments.watchPageFaults(now: now) }
 
     /// Opens the backend in a directory, and creates that directory with mode 0700 if it is missing. Rejects a
     /// directory that any user can write to.
@@ -87,10 +94,13 @@ package final class Backend: Sendable {
     ///
     /// One caller at a time; a second one waits. After a failed commit the backend is unusable, and the caller must
     /// stop the process.
+    ///
+    /// - Parameter mayBeginCompression: whether the file may change to format 3, which earlier releases cannot read.
     package func update<Result>(
+        mayBeginCompression: Bool = false,
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
-        try BackendTransaction.run(on: environment, body)
+        try BackendTransaction.run(on: environment, mayBeginCompression: mayBeginCompression, body)
     }
 
     // MARK: - Reading

@@ -6,11 +6,15 @@ package struct BackendConfiguration: Sendable {
     package var mapBytes: UInt64
     /// The maximum number of readers that can exist at the same time.
     package var maxReaders: UInt32
-    /// How much the file may grow during a ``LongRead``, in bytes. Nil: by its own size or 64 MiB, whichever is more,
+    /// How much the file may grow during a ``LongRead``, in bytes. Nil: to twice its content or by 64 MiB, whichever is more,
     /// but at most by a quarter of the map. In any case the read ends before the map or the disk is full.
     package var maxGrowthUnderSnapshot: UInt64?
     /// Whether a new file has checksums. An existing file keeps its format until it is rebuilt.
     package var checksums = true
+    /// Whether new records are compressed where that saves space. It needs checksums.
+    package var compression = true
+    /// The memory of the process, in which the system also caches the file (``PageCache``).
+    package var memoryBytes = Int.max
     /// A ``LongRead`` without progress for this long is ended (`storage.reader-timeout`).
     package var readerTimeout: Duration = .seconds(30)
 

@@ -23,19 +23,28 @@ final class BackendEnvironment: @unchecked Sendable {
     let pointer: OpaquePointer
     /// Database handles by bucket. Written once, before the environment is shared.
     private(set) var handles: [MDB_dbi] = []
-    /// Whether the file has format 2. Written once, like `handles`.
+    /// Whether the file has format 2 or 3. Written once, like `handles`.
     private(set) var hasChecksums = false
+    /// Whether the file has format 3. It is set before the commit of the first compressed record.
+    let hasCompressedRecords = Atomic(false)
+    /// `storage.compression`
+    let wantsCompression: Bool
+    /// For the write transaction, of which there is one at a time.
+    let writersCodec = RecordCodec()
+    let cache: PageCache
     /// The summary of the last commit; nil without checksums. The writer trusts this copy, not the one in the file.
     let summary = Mutex<BackendSummary?>(nil)
     /// The error of a failed commit; nil while all commits have succeeded.
     let poison = Mutex<String?>(nil)
     /// The size of a page if pages are aligned to it in memory, otherwise 0.
-    private var alignedPageBytes = 0
+    private(set) var alignedPageBytes = 0
 
     init(path: String, configuration: BackendConfiguration) throws(BackendError) {
         self.path = path
         mapBytes = configuration.mapBytes
         maxReaders = configuration.maxReaders
+        wantsCompression = configuration.compression
+        cache = PageCache(memoryBytes: configuration.memoryBytes)
         var created: OpaquePointer?
         let code = mdb_env_create(&created)
         guard code == 0, let created else {
@@ -48,7 +57,8 @@ final class BackendEnvironment: @unchecked Sendable {
         try check(
             mdb_env_set_maxdbs(pointer, UInt32(BackendBucket.allCases.count)), "set buckets of")
         try check(mdb_env_set_maxreaders(pointer, maxReaders), "set readers of")
-        try check(mdb_env_open(pointer, path, UInt32(MDB_NOTLS), 0o600), "open")
+        // The system would read about 100 pages around each one that is missing. Readers ask for what they need (``PageCache``).
+        try check(mdb_env_open(pointer, path, UInt32(MDB_NOTLS | MDB_NORDAHEAD), 0o600), "open")
         // Free the slots of killed processes; they would pin their pages forever.
         var stale: Int32 = 0
         try check(mdb_reader_check(pointer, &stale), "check readers of")
@@ -56,6 +66,7 @@ final class BackendEnvironment: @unchecked Sendable {
         try check(mdb_env_stat(pointer, &statistics), "inspect")
         if statistics.ms_psize <= getpagesize() { alignedPageBytes = Int(statistics.ms_psize) }
         try openBuckets(checksums: configuration.checksums)
+        cache.opened(fileBytes: try usedBytes())
     }
 
     deinit {
@@ -75,6 +86,14 @@ final class BackendEnvironment: @unchecked Sendable {
         try check(mdb_env_info(pointer, &information), "inspect")
         try check(mdb_env_stat(pointer, &statistics), "inspect")
         return (UInt64(information.me_last_pgno) + 1) * UInt64(statistics.ms_psize)
+    }
+
+    /// The descriptor of the data file.
+    var descriptor: Int32 {
+        var descriptor: mdb_filehandle_t = -1
+        // It fails only for a null pointer.
+        mdb_env_get_fd(pointer, &descriptor)
+        return descriptor
     }
 
     func begin(writing: Bool) throws(BackendError) -> OpaquePointer {
@@ -105,10 +124,11 @@ final class BackendEnvironment: @unchecked Sendable {
             case .plain: break
             case .checksummed(let found):
                 hasChecksums = true
+                hasCompressedRecords.store(found.hasCompressedRecords, ordering: .releasing)
                 summary.withLock { $0 = found }
             case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
             case .unsupported(let found):
-                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.newestVersion)
+                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.compressedVersion)
             }
         } catch {
             mdb_txn_abort(transaction)
@@ -133,12 +153,15 @@ final class BackendEnvironment: @unchecked Sendable {
     }
 
     private func writeFormat(_ transaction: OpaquePointer, checksums: Bool) throws(BackendError) {
-        let version = checksums ? BackendFormat.newestVersion : BackendFormat.plainVersion
+        try write(version: checksums ? BackendFormat.checksummedVersion : BackendFormat.plainVersion, transaction)
+        if checksums { try write(BackendSummary(), transaction) }
+    }
+
+    func write(version: UInt32, _ transaction: OpaquePointer) throws(BackendError) {
         try Array(BackendFormat.key.utf8).withUnsafeBufferPointer { key throws(BackendError) in
             try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
                 .storeBytes(of: version.bigEndian, as: UInt32.self)
         }
-        if checksums { try write(BackendSummary(), transaction) }
     }
 }
 
@@ -258,6 +281,15 @@ extension BackendEnvironment {
             throw damage(bucket, key)
         }
         return value
+    }
+
+    /// A verified value as its writer gave it. It is valid until `codec` is used again.
+    @inline(__always) func plain(
+        _ value: UnsafeRawBufferPointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ codec: RecordCodec
+    ) throws(BackendError) -> UnsafeRawBufferPointer {
+        guard bucket == .key, hasCompressedRecords.load(ordering: .acquiring) else { return value }
+        guard let plain = codec.plain(value) else { throw damage(bucket, key) }
+        return plain
     }
 
     /// The error for a record that fails its checksum.

@@ -4,6 +4,7 @@
 // lock file twice, because closing either one releases the locks of both. The old lock file is therefore removed
 // first: its readers keep the open file, and the new environment creates its own.
 
+import MoonraftBase
 import Synchronization
 
 /// The current environment, its predecessors and the readers. Any thread.
@@ -23,12 +24,28 @@ final class BackendEnvironments: Sendable {
     /// Identifies the current environment. Readers compare it without the lock.
     private let identity: Atomic<UInt>
 
+    /// ``PageCache/isCold`` of the current environment, for readers that have none at the moment.
+    private let wasCold: Atomic<Bool>
+    /// The same for ``PageCache/lastOldRevision(newest:now:)``.
+    let lastOldRevision = Atomic(Int64.max)
+
     init(_ environment: BackendEnvironment) {
+        wasCold = Atomic(environment.cache.isCold)
         state = Mutex(State(current: environment))
         identity = Atomic(Self.identity(environment))
     }
 
     var current: BackendEnvironment { state.withLock { $0.current } }
+
+    var isCold: Bool { wasCold.load(ordering: .relaxed) }
+
+    func watchPageFaults(now: Instant) {
+        let environment = current
+        environment.cache.update(now: now, fileBytes: (try? environment.usedBytes()) ?? 0)
+        wasCold.store(environment.cache.isCold, ordering: .relaxed)
+        let newest = environment.summary.withLock { $0?.newest.main } ?? .max
+        lastOldRevision.store(environment.cache.lastOldRevision(newest: newest, now: now), ordering: .relaxed)
+    }
 
     func isReplaced(since environment: BackendEnvironment?) -> Bool {
         guard let environment else { return false }
@@ -41,19 +58,19 @@ final class BackendEnvironments: Sendable {
             state.retired.append(state.current)
             state.current = environment
             identity.store(Self.identity(environment), ordering: .sequentiallyConsistent)
+            wasCold.store(environment.cache.isCold, ordering: .relaxed)
         }
     }
 
-    /// Detaches idle readers from replaced environments and closes the environments that have no reader left. An
-    /// environment with an active reader waits for the next call. Closing a large file takes long; the caller's thread
-    /// does it.
-    func letGo() {
+    /// Detaches idle readers from replaced environments and returns those that have no reader left. An
+    /// environment with an active reader waits for the next call.
+    func letGo() -> [BackendEnvironment] {
         let (current, readers) = state.withLock { state in
             (state.current, state.retired.isEmpty ? [] : state.readers.values.compactMap(\.reader))
         }
-        if readers.isEmpty && isEverythingClosed { return }
+        if readers.isEmpty && isEverythingClosed { return [] }
         for reader in readers { reader.leave(current) }
-        let unread = state.withLock { state in
+        return state.withLock { state in
             var unread: [BackendEnvironment] = []
             for position in state.retired.indices.reversed()
             where isKnownUniquelyReferenced(&state.retired[position]) {
@@ -61,8 +78,6 @@ final class BackendEnvironments: Sendable {
             }
             return unread
         }
-        // They are closed here, outside the lock.
-        _ = consume unread
     }
 
     private var isEverythingClosed: Bool { state.withLock { $0.retired.isEmpty } }

@@ -61,6 +61,13 @@ package struct BackendFile {
     /// Whether the bytes of a meta page begin like those of an LMDB file.
     package static func isBackend(_ firstBytes: [UInt8]) -> Bool { PageBytes(bytes: firstBytes).u32(16) == magic }
 
+    /// The length of a copy without free pages, from its two meta pages.
+    package static func byteCount(ofCopyBeginningWith start: UnsafeRawBufferPointer) -> UInt64 {
+        let metas = PageBytes(bytes: [UInt8](start.prefix(pageSizes.upperBound + metaBytes)))
+        let size = metas.u32(16 + 24)
+        return (metas.u64(Int(size) + 16 + 120) &+ 1) &* size
+    }
+
     /// Reads the meta pages.
     ///
     /// - Parameters:
@@ -109,7 +116,7 @@ package struct BackendFile {
     }
 
     /// Visits every page that is in use or on the free list. Yields the key-value pairs of all buckets: buckets in the
-    /// order of their names, pairs in key order. Verifies their checksums and the summary, if the file has these.
+    /// order of their names, pairs in key order, records decompressed. Verifies their checksums and the summary, if the file has these.
     ///
     /// - Throws: the first error. Do not use the pairs that were yielded before it.
     package func walk(
@@ -120,13 +127,17 @@ package struct BackendFile {
         let summary = try summary()
         let names = BackendBucket.allCases.map { Array($0.name.utf8) }
         var found = BackendSummary()
+        let codec = summary?.hasCompressedRecords == true ? RecordCodec() : nil
         let walker = BackendFileWalker(self)
         try walker.walkFree()
         try walker.checkEnd()
         try walker.walkMain { bucket, key, stored throws(BackendFileError) in
             if summary == nil { return try body(names[bucket.rawValue], key, stored) }
             if bucket == .meta, key.elementsEqual(BackendSummary.key) { return }
-            guard let value = found.count(bucket, key, stored) else { throw BackendFileError(damaged: bucket, key) }
+            var value = found.count(bucket, key, stored)
+            if bucket == .key, let codec { value = value.flatMap(codec.plain) }
+            if BackendSummary.describesFile(bucket, key) { value = BackendFormat.shownVersion }
+            guard let value else { throw BackendFileError(damaged: bucket, key) }
             try body(names[bucket.rawValue], key, value)
         }
         try summary?.check(BackendBucket.allCases, against: found)

@@ -7,8 +7,8 @@ import Synchronization
 
 /// A reusable read transaction for one thread at a time.
 ///
-/// `renew` starts reading the last commit. Until `reset`, every read sees that state and every returned pointer
-/// stays valid. Between `reset` and `renew` a reader is idle: it costs nothing and pins no pages.
+/// `renew` starts reading the last commit. Until `reset`, every read sees that state. Returned pointers stay
+/// valid until then, except that a record of bucket `key` may be overwritten by the next one. Between `reset` and `renew` a reader is idle: it costs nothing and pins no pages.
 ///
 /// When a backend's file is replaced, the writer's thread detaches idle readers from the old file. An active reader
 /// leaves it at its next `reset`. Unchecked: `phase` says which thread may use the other properties.
@@ -31,6 +31,9 @@ package final class BackendReader: @unchecked Sendable {
     private let phase: Atomic<UInt8>
     private var environment: BackendEnvironment?
     private var transaction: OpaquePointer?
+    private let codec = RecordCodec()
+    /// A scan reads ahead once it has passed this many records.
+    private static let recordsBeforeReadahead = 16
     /// True between `renew` and `reset`. Only the reader's thread uses it.
     package private(set) var isActive = false
 
@@ -130,7 +133,7 @@ package final class BackendReader: @unchecked Sendable {
         phase.store(transaction == nil ? Phase.closed : Phase.idle, ordering: .releasing)
     }
 
-    /// The value of a key, valid until `reset`; nil when the key does not exist.
+    /// The value of a key; nil when the key does not exist.
     ///
     /// - Throws: an error that `isDamage` when the record fails its checksum.
     package func get(
@@ -143,24 +146,37 @@ package final class BackendReader: @unchecked Sendable {
         guard environment.isInsideItsPages(stored) else { throw environment.damage(bucket, key) }
         // The lines of a short value are loaded together, instead of one after the other while it is verified.
         moonraft_prefetch(stored.baseAddress, min(stored.count, 2_048))
-        return try environment.verified(stored, bucket, key)
+        return try environment.plain(environment.verified(stored, bucket, key), bucket, key, codec)
     }
 
     /// Calls `body` with keys and values in key order, starting at `start`, until it returns false or the bucket
-    /// ends. The pointers are valid until `reset`.
+    /// ends.
     ///
+    /// - Parameter decompresses: false gives records as they are stored. ``plainLength(of:)`` tells their length.
     /// - Parameter salvaged: if it is set, a damaged record of bucket `key` does not end the scan, as long as it is known
     ///   to which key it belongs. This closure gets its revision. `body` gets it with a value that may be wrong, and
     ///   valid only during the call.
     /// - Throws: an error that `isDamage` at the first record that fails its checksum or follows a missing one, and at
     ///   the end of a whole bucket that does not match the summary.
     package func scan(
-        _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil, salvaged: ((RevisionKey) -> Void)? = nil,
+        _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil, decompresses: Bool = true,
+        salvaged: ((RevisionKey) -> Void)? = nil,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) {
         let (environment, transaction) = used
+        var readahead = (countdown: Self.recordsBeforeReadahead, end: RevisionKey?(RevisionKey(main: 0, sub: 0)))
+        @inline(__always) func readAhead(from key: UnsafeRawBufferPointer) {
+            readahead.countdown &-= 1
+            guard bucket == .key, readahead.countdown < 0, environment.cache.isCold, let end = readahead.end,
+                let revision = RevisionKey(key), !revision.precedes(end)
+            else { return }
+            readahead.end = prefetch(from: revision, .waiting).end
+        }
         guard environment.hasChecksums else {
-            _ = try environment.scanStored(transaction, bucket, from: start) { body($0, $1) }
+            _ = try environment.scanStored(transaction, bucket, from: start) {
+                readAhead(from: $0)
+                return body($0, $1)
+            }
             return
         }
         let stored = try environment.storedMeta(transaction, BackendSummary.key)
@@ -172,15 +188,18 @@ package final class BackendReader: @unchecked Sendable {
         let hasEnded = try environment.scanStored(transaction, bucket, from: start) {
             key, stored throws(BackendError) in
             if BackendSummary.describesFile(bucket, key) {
-                return key.elementsEqual(BackendSummary.key) || body(key, stored)
+                return key.elementsEqual(BackendSummary.key) || body(key, BackendFormat.shownVersion)
             }
+            readAhead(from: key)
             let seed = RecordChecksum.seed(bucket, key)
             let revision = bucket == .key ? RevisionKey(key) : nil
             if let revision, let missing = sequence.missing(before: revision) {
                 throw .damagedRecord(path: environment.path, missing)
             }
             found.add(BucketTally.weight(bucket, seed: seed, stored: stored))
-            if let value = RecordChecksum.verified(stored, bucket, seed: seed) { return body(key, value) }
+            if let value = RecordChecksum.verified(stored, bucket, seed: seed) {
+                return body(key, decompresses ? try environment.plain(value, bucket, key, codec) : value)
+            }
             guard let salvaged, let revision, let record = RecordChecksum.salvage(stored, seed: seed) else {
                 throw environment.damage(bucket, key)
             }
@@ -192,6 +211,12 @@ package final class BackendReader: @unchecked Sendable {
         if start?.isEmpty != false, let difference = summary[bucket].difference(from: found) {
             throw .corrupt(path: environment.path, detail: "bucket \(bucket.name) \(difference)")
         }
+    }
+
+    /// The length that a record of a scan without decompression has as a plain one.
+    package func plainLength(of record: UnsafeRawBufferPointer) -> Int {
+        guard used.0.hasCompressedRecords.load(ordering: .acquiring) else { return record.count }
+        return CompressedRecord(record)?.plainBytes ?? record.count
     }
 
     /// Verifies all buckets except `key`.
@@ -212,7 +237,13 @@ package final class BackendReader: @unchecked Sendable {
     /// The transaction number of the commit that is being read.
     var transactionID: UInt64 { UInt64(mdb_txn_id(used.1)) }
 
-    private var used: (BackendEnvironment, OpaquePointer) {
+    /// Whether records may have to come from the disk, so that ``prefetch(_:_:)`` is worth its cost. Also for an idle reader.
+    package var isCold: Bool { source?.isCold ?? environment?.cache.isCold ?? false }
+
+    /// The records above this revision were written so recently that they are in memory. Also for an idle reader.
+    package var lastOldRevision: Int64 { source?.lastOldRevision.load(ordering: .relaxed) ?? .max }
+
+    var used: (BackendEnvironment, OpaquePointer) {
         guard isActive, let environment, let transaction else {
             preconditionFailure("a reader was used without renew")
         }

@@ -21,13 +21,18 @@ package final class BackendRebuild: @unchecked Sendable {
     private let reader: BackendReader
     /// Nil once the new file is closed.
     private var environment: BackendEnvironment?
+    private let mayBeginCompression: Bool
     /// The key at which the next copy starts; empty at first.
     private var next: [UInt8] = []
 
     /// Creates an empty file. A backend can only have one rebuild at a time.
     ///
-    /// - Parameter checksums: the format of the new file; nil for that of the old one.
-    package init(of backend: Backend, checksums: Bool? = nil) throws(BackendError) {
+    /// - Parameters:
+    ///   - checksums: the format of the new file; nil for that of the old one.
+    ///   - mayBeginCompression: as in ``Backend/update(mayBeginCompression:_:)``.
+    package init(of backend: Backend, checksums: Bool? = nil, mayBeginCompression: Bool = false) throws(BackendError) {
+        self.mayBeginCompression =
+            mayBeginCompression || backend.environment.hasCompressedRecords.load(ordering: .acquiring)
         self.backend = backend
         directory = BackendFiles.rebuild(backend.path)
         reader = try backend.makeReader()
@@ -88,7 +93,8 @@ package final class BackendRebuild: @unchecked Sendable {
     ) throws(BackendError) {
         var failure: BackendError?
         try start.withUnsafeBufferPointer { start throws(BackendError) in
-            try reader.scan(bucket, from: UnsafeRawBufferPointer(start)) { key, value in
+            try reader.scan(bucket, from: UnsafeRawBufferPointer(start), decompresses: !transaction.compresses) {
+                key, value in
                 do throws(BackendError) {
                     try transaction.put(bucket, key: key, value: value, append: bucket != .meta)
                 } catch {
@@ -106,7 +112,7 @@ package final class BackendRebuild: @unchecked Sendable {
         owner.assertCurrent()
         defer { owner.release() }
         guard let environment else { preconditionFailure("a rebuild was changed after its end") }
-        try BackendTransaction.run(on: environment, body)
+        try BackendTransaction.run(on: environment, mayBeginCompression: mayBeginCompression, body)
     }
 
     /// Cancels the rebuild and removes the new file.

@@ -56,7 +56,17 @@ extension Backend {
         }
     }
 
-    /// Closes replaced files that no active reader uses. Call it after `BackendReplacement.activate` and again from
-    /// time to time, on a thread where closing a large file causes no harm.
-    package func releaseReplaced() { environments.letGo() }
+    /// Returns the replaced files that no active reader uses. Call it after `BackendReplacement.activate` and again from time to
+    /// time.
+    @discardableResult
+    package func releaseReplaced() -> [ReplacedFile] { environments.letGo().map(ReplacedFile.init) }
+}
+
+/// A former data file that nothing reads any more. It is closed with its last reference, which takes long for a large one.
+package final class ReplacedFile: Sendable {
+    private let environment: BackendEnvironment
+
+    init(_ environment: BackendEnvironment) { self.environment = environment }
+
+    package var descriptor: Int32 { environment.descriptor }
 }

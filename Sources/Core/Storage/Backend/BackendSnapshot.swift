@@ -30,9 +30,7 @@ package final class BackendSnapshot: ByteSource {
         self.reader = reader
         try reader.renew()
         longRead = try backend.beginLongRead(purpose, maxGrowthBytes: maxGrowthBytes) { reader.reset() }
-        var descriptor: mdb_filehandle_t = -1
-        try environment.check(mdb_env_get_fd(environment.pointer, &descriptor), "inspect")
-        file = DiskFile(descriptor: descriptor, path: environment.path)
+        file = DiskFile(descriptor: environment.descriptor, path: environment.path)
         var statistics = MDB_stat()
         try environment.check(mdb_env_stat(environment.pointer, &statistics), "inspect")
         let pageBytes = Int(statistics.ms_psize)

@@ -1,4 +1,4 @@
-// What a file of format 2 must contain. A checksum cannot show that its record is missing, or that a lost write has left
+// What a file of format 2 or 3 must contain. A checksum cannot show that its record is missing, or that a lost write has left
 // an older version of it. Each transaction therefore updates this summary, which is a record of bucket `meta`:
 //
 //   format · deleted records · complete after · newest main · newest sub · for each bucket: count, sum
@@ -45,6 +45,8 @@ struct BackendSummary: Equatable, Sendable {
     private static let formatKey = Array(BackendFormat.key.utf8)
     private static let headWords = 5
 
+    /// Whether a compressed record was ever written to the file, which then has format 3.
+    var hasCompressedRecords = false
     /// Records that were deleted from bucket `key` since the file was created.
     private(set) var deletedRecords: UInt64 = 0
     /// Each main revision above this one, up to `newest`, has all of its records in the file.
@@ -97,10 +99,12 @@ struct BackendSummary: Equatable, Sendable {
 
     // MARK: Bytes
 
+    var version: UInt32 { hasCompressedRecords ? BackendFormat.compressedVersion : BackendFormat.checksummedVersion }
+
     var encoded: [UInt8] {
         let head = [completeAfter, newest.main, newest.sub].map(UInt64.init(bitPattern:))
         let words =
-            [UInt64(BackendFormat.newestVersion), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
+            [UInt64(version), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
         return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
     }
 
@@ -113,7 +117,8 @@ struct BackendSummary: Equatable, Sendable {
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
-        guard word(0) == BackendFormat.newestVersion else { return nil }
+        hasCompressedRecords = word(0) == BackendFormat.compressedVersion
+        guard word(0) == version else { return nil }
         deletedRecords = word(1)
         completeAfter = Int64(bitPattern: word(2))
         newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
@@ -128,7 +133,8 @@ struct BackendSummary: Equatable, Sendable {
 enum BackendFormat {
     static let key = "moonraftFormat"
     static let plainVersion: UInt32 = 1
-    static let newestVersion: UInt32 = 2
+    static let checksummedVersion: UInt32 = 2
+    static let compressedVersion: UInt32 = 3
 
     case plain
     case checksummed(BackendSummary)
@@ -140,12 +146,20 @@ enum BackendFormat {
     init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
         switch (version, stored.flatMap(BackendSummary.init)) {
-        case (Self.newestVersion, let summary?): self = .checksummed(summary)
-        case (Self.newestVersion, nil), (_, .some): self = .damaged
+        case (_, let summary?) where version == summary.version: self = .checksummed(summary)
+        case (Self.checksummedVersion, nil), (Self.compressedVersion, nil), (_, .some): self = .damaged
         case (Self.plainVersion, nil): self = stored == nil ? .plain : .damaged
         default: self = .unsupported(version)
         }
     }
+
+    /// The version that readers see in a file with checksums. They get plain records, and hashes must not depend on compression.
+    /// It is never freed.
+    nonisolated(unsafe) static let shownVersion: UnsafeRawBufferPointer = {
+        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 4, alignment: 4)
+        bytes.storeBytes(of: checksummedVersion.bigEndian, as: UInt32.self)
+        return UnsafeRawBufferPointer(bytes)
+    }()
 
     static let damage = "the format version and the summary of the records do not match"
 }

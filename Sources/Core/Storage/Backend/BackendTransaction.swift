@@ -8,13 +8,16 @@ package final class BackendTransaction {
 
     /// Nil for a file without checksums.
     private var summary: BackendSummary?
+    /// Whether records are compressed where that saves space.
+    let compresses: Bool
 
     /// Begins a transaction, runs `body` and commits. If `body` throws, nothing changes.
     static func run<Result>(
-        on environment: BackendEnvironment, _ body: (BackendTransaction) throws(BackendError) -> Result
+        on environment: BackendEnvironment, mayBeginCompression: Bool,
+        _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
         if let text = environment.poison.withLock({ $0 }) { throw .poisoned(text) }
-        let transaction = try BackendTransaction(environment)
+        let transaction = try BackendTransaction(environment, mayBeginCompression)
         let result: Result
         do throws(BackendError) {
             result = try body(transaction)
@@ -34,10 +37,13 @@ package final class BackendTransaction {
         return result
     }
 
-    private init(_ environment: BackendEnvironment) throws(BackendError) {
+    private init(_ environment: BackendEnvironment, _ mayBeginCompression: Bool) throws(BackendError) {
         self.environment = environment
         transaction = try environment.begin(writing: true)
-        summary = environment.summary.withLock { $0 }
+        let summary = environment.summary.withLock { $0 }
+        self.summary = summary
+        compresses =
+            summary.map { environment.wantsCompression && (mayBeginCompression || $0.hasCompressedRecords) } == true
     }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
@@ -50,6 +56,20 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         append: Bool = false
     ) throws(BackendError) {
+        guard bucket == .key, compresses else { return try store(bucket, key, value, append: append) }
+        // A rebuild passes on records that are compressed already.
+        let stored = environment.writersCodec.compress(value) ?? value
+        if CompressedRecord.isCompressed(stored), summary?.hasCompressedRecords == false {
+            summary?.hasCompressedRecords = true
+            environment.hasCompressedRecords.store(true, ordering: .releasing)
+            try environment.write(version: BackendFormat.compressedVersion, pointer)
+        }
+        try store(bucket, key, stored, append: append)
+    }
+
+    private func store(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, append: Bool
+    ) throws(BackendError) {
         try check(key)
         if BackendSummary.describesFile(bucket, key) { return }
         guard summary != nil else {
@@ -61,6 +81,7 @@ package final class BackendTransaction {
         let stored = try environment.reserve(
             pointer, bucket, key, byteCount: value.count + RecordChecksum.trailerBytes(bucket), append: append)
         RecordChecksum.write(value, bucket, seed: seed, to: stored)
+        environment.cache.noteWritten(bytes: stored.count)
         summary?[bucket].add(BucketTally.weight(bucket, seed: seed, stored: UnsafeRawBufferPointer(stored)))
         if bucket == .key, let revision = RevisionKey(key) { summary?.wrote(revision) }
     }
@@ -96,12 +117,12 @@ package final class BackendTransaction {
         if bucket == .key { summary?.deleted(nil) }
     }
 
-    /// The value as this transaction sees it, valid until its next change.
+    /// The value as this transaction sees it, valid until its next use.
     package func get(
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
         try environment.stored(pointer, bucket, key).map { stored throws(BackendError) in
-            try environment.verified(stored, bucket, key)
+            try environment.plain(environment.verified(stored, bucket, key), bucket, key, environment.writersCodec)
         }
     }
 

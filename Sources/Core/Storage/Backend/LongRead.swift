@@ -28,14 +28,17 @@ package final class LongRead: Sendable {
         var times: (start: Instant, progress: Instant)?
     }
 
-    /// The file may always grow by this much, if there is room. A larger file may double.
+    /// The file may always grow by this much, if there is room. It may reach twice the size of its content.
     private static let minimumGrowthBytes: UInt64 = 64 << 20
     /// A read may take this long, plus one second for each MiB of the file.
     private static let minimumSeconds: UInt64 = 600
+    /// An export of a compressed file is up to about this many times as long.
+    private static let compressionRatio: UInt64 = 8
 
     private let purpose: String
     private let path: String
     private let startBytes: UInt64
+    private let maxSeconds: UInt64
     private let maxGrowthBytes: UInt64
     private let timeout: Duration
     private let hasProgressed = Atomic(false)
@@ -44,17 +47,22 @@ package final class LongRead: Sendable {
     private let running: Mutex<Running?>
 
     init(
-        _ purpose: String, of environment: BackendEnvironment, _ configuration: BackendConfiguration,
+        _ purpose: String, of environment: BackendEnvironment, inUseBytes: UInt64,
+        _ configuration: BackendConfiguration,
         release: @escaping @Sendable () -> Void
     ) throws(BackendError) {
         let size = try environment.usedBytes()
         let map = configuration.mapBytes
-        let wanted = configuration.maxGrowthUnderSnapshot ?? min(max(size, Self.minimumGrowthBytes), map / 4)
+        // The free pages count, or a read that is repeated after each overrun would double the file each time.
+        let doubled = 2 * inUseBytes - min(2 * inUseBytes, size)
+        let wanted = configuration.maxGrowthUnderSnapshot ?? min(max(doubled, Self.minimumGrowthBytes), map / 4)
         // Leave room for the writer's commits, whatever is being read.
         let room = min(map - min(map, size + map / 16), Self.freeBytes(environment.path) / 2)
         self.purpose = purpose
         path = environment.path
         startBytes = size
+        let isCompressed = environment.hasCompressedRecords.load(ordering: .relaxed)
+        maxSeconds = Self.minimumSeconds + (size >> 20) * (isCompressed ? Self.compressionRatio : 1)
         maxGrowthBytes = min(wanted, room)
         timeout = configuration.readerTimeout
         running = Mutex(Running(environment: environment, release: release))
@@ -92,7 +100,7 @@ package final class LongRead: Sendable {
                 limit = .growth
             } else if now - times.progress > timeout {
                 limit = .progress
-            } else if (now - times.start).wholeSeconds > Self.minimumSeconds + startBytes >> 20 {
+            } else if (now - times.start).wholeSeconds > maxSeconds {
                 limit = .duration
             } else {
                 return nil
@@ -138,7 +146,8 @@ extension Backend {
     ) throws(BackendError) -> LongRead {
         var limits = configuration
         limits.maxGrowthUnderSnapshot = maxGrowthBytes ?? limits.maxGrowthUnderSnapshot
-        let read = try LongRead(purpose, of: environment, limits, release: release)
+        let inUse = limits.maxGrowthUnderSnapshot == nil ? try sizes().inUseBytes : 0
+        let read = try LongRead(purpose, of: environment, inUseBytes: inUse, limits, release: release)
         longReads.add(read)
         return read
     }

@@ -1,6 +1,6 @@
 // The checksums of stored records (docs/internals/storage-format.md, section 2.4).
 //
-// LMDB has no checksums, so each value in a file of format 2 has a trailer. Numbers are little-endian CRC32C:
+// LMDB has no checksums, so each value in a file of format 2 or 3 has a trailer. Numbers are little-endian CRC32C:
 //
 //   bucket key      value · identity u32 · checksum u32
 //   other buckets   value · checksum u32
@@ -53,27 +53,30 @@ enum RecordChecksum {
         stored.count < 4 ? 0 : stored.loadUnaligned(fromByteOffset: stored.count &- 4, as: UInt32.self).littleEndian
     }
 
-    /// A damaged record of bucket `key` with the right key, revisions, version and lease. Its value may be wrong.
+    /// The plain form of a damaged record of bucket `key`, with the right key, revisions, version and lease. Its value may be wrong.
     ///
     /// - Returns: nil when more than one bit outside the value is damaged.
     static func salvage(_ stored: UnsafeRawBufferPointer, seed: UInt32) -> [UInt8]? {
         let count = stored.count - trailerBytes(.key)
         guard count >= 0 else { return nil }
         var bytes = [UInt8](stored)
+        func plain() -> [UInt8] {
+            bytes[..<count].withUnsafeBytes { CompressedRecord($0)?.placeholder ?? Array($0) }
+        }
         func hasIdentity() -> Bool {
             bytes.withUnsafeBytes { bytes in
                 let record = UnsafeRawBufferPointer(rebasing: bytes[..<count])
-                return (try? KeyValueView(record)) != nil
+                return (try? KeyValueView(CompressedRecord.message(in: record))) != nil
                     && identity(record, seed)
                         == bytes.loadUnaligned(fromByteOffset: count, as: UInt32.self).littleEndian
             }
         }
-        if hasIdentity() { return Array(bytes[..<count]) }
+        if hasIdentity() { return plain() }
         for position in bytes.indices
         where position < maxSalvagedHeadBytes || position >= bytes.count - salvagedTailBytes {
             for bit in 0..<8 {
                 bytes[position] ^= 1 << bit
-                if hasIdentity() { return Array(bytes[..<count]) }
+                if hasIdentity() { return plain() }
                 bytes[position] ^= 1 << bit
             }
         }
@@ -81,7 +84,8 @@ enum RecordChecksum {
     }
 
     private static func identity(_ record: UnsafeRawBufferPointer, _ seed: UInt32) -> UInt32 {
-        guard let start = record.baseAddress, let value = (try? KeyValueView(record))?.value,
+        guard let start = record.baseAddress,
+            let value = (try? KeyValueView(CompressedRecord.message(in: record)))?.value,
             let valueStart = value.baseAddress
         else { return moonraft_crc32c(seed, record.baseAddress, record.count) }
         let head = moonraft_crc32c(seed, start, valueStart - start)

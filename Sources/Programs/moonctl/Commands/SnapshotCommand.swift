@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftBolt
 import MoonraftDisk
 import MoonraftProgress
 import MoonraftWire
@@ -64,6 +65,10 @@ struct SnapshotCommands: AsyncParsableCommand {
         do throws(CommandError) {
             let version = try await receive(session, options, &file)
             try file.finish()
+            if format == "etcd", let text = quotaWarning(forExportOf: file.byteCount, quotaBytes: etcdDefaultQuotaBytes)
+            {
+                session.warn("warning: \(text)")
+            }
             return version
         } catch {
             file.discard()

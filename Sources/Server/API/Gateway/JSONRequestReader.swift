@@ -70,10 +70,12 @@ struct JSONRequestReader {
     /// Copies a string up to and including its closing quote, and returns the range of its contents in `json`.
     private mutating func copyString(to json: inout [UInt8], isBase64: Bool) throws(RPCStatus) -> Range<Int> {
         let start = json.count
+        var quote = -1
         while true {
-            let plain = rest.prefix { $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }
+            if quote < rest.startIndex { quote = rest.position(of: "\"") ?? rest.endIndex }
+            let plain = rest[..<(rest[..<quote].position(of: "\\") ?? quote)]
             // The decoder would skip spaces, and so store garbage for a text that is not Base64 at all.
-            if isBase64, plain.contains(UInt8(ascii: " ")) { throw RPCStatus(.invalidArgument, "a space in Base64") }
+            if isBase64, plain.position(of: " ") != nil { throw RPCStatus(.invalidArgument, "a space in Base64") }
             json += UnsafeRawBufferPointer(rebasing: plain)
             rest = rest[plain.endIndex...]
             guard rest.first == UInt8(ascii: "\\") else { break }

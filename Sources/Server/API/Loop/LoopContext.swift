@@ -16,6 +16,7 @@ final class LoopContext {
     let options: APIOptions
     let header: ResponseHeader
     let reader: LMDBRecordReader
+    let loader: RecordLoader
     let observer: RequestObserver
     let sharedCounters: SharedCounters
     let turns: LoopTurns
@@ -41,7 +42,8 @@ final class LoopContext {
         self.observer = observer
         self.sharedCounters = sharedCounters
         turns = LoopTurns(loop.eventLoop, node: node)
-        proposals = ProposalWindow(window, node, loop, options)
+        loader = RecordLoader(reader: reader, loop: loop)
+        proposals = ProposalWindow(window, node, loader, options)
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
 

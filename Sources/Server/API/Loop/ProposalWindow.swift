@@ -6,7 +6,8 @@ import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore
 
-/// Gets room in the ``SharedWindow`` for the entries of one event loop, and rejects those that would cost too much. Confined to
+/// Gets room in the ``SharedWindow`` for the entries of one event loop, and rejects those that would cost too much. An entry also waits
+/// until the records that it reads are in memory. Confined to
 /// that loop.
 ///
 /// The unit of its costs is the byte. Work counts as the bytes that take as long to replicate.
@@ -21,21 +22,27 @@ final class ProposalWindow {
     private let window: SharedWindow
     private let node: Node
     private let loop: ServerLoop
+    private let loader: RecordLoader
     private let options: APIOptions
     private let timeout: TimeAmount
     private var waiting = 0
     private var isPolling = false
 
-    init(_ window: SharedWindow, _ node: Node, _ loop: ServerLoop, _ options: APIOptions) {
+    init(_ window: SharedWindow, _ node: Node, _ loader: RecordLoader, _ options: APIOptions) {
         self.window = window
         self.node = node
-        self.loop = loop
+        self.loader = loader
+        loop = loader.loop
         self.options = options
         timeout = TimeAmount(node.options.replica.requestTimeout)
     }
 
     /// Nil if the entry must ``wait(_:for:then:)``.
     func admit(_ entry: [UInt8], for call: ServerCall) -> Outcome? {
+        loader.request(records(of: entry)) ? acquire(entry, call) : nil
+    }
+
+    private func acquire(_ entry: [UInt8], _ call: ServerCall) -> Outcome? {
         switch cost(of: entry, call) {
         case .failure(let status): .failure(status)
         case .success(let cost): window.acquire(cost, for: call.flow, now: loop.now).map { .success($0) }
@@ -44,6 +51,22 @@ final class ProposalWindow {
 
     /// Calls `body` when the entry may be proposed, or with an error after the timeout of requests.
     func wait(_ entry: [UInt8], for call: ServerCall, then body: @escaping (Outcome) -> Void) {
+        let records = records(of: entry)
+        if loader.request(records) { return waitForRoom(entry, call, then: body) }
+        loader.wait(until: { [loader] in loader.request(records) }) { [self] in
+            if let outcome = acquire(entry, call) { body(outcome) } else { waitForRoom(entry, call, then: body) }
+        }
+    }
+
+    /// The records that this member will read when it applies the entry, if they may be on the disk.
+    private func records(of entry: [UInt8]) -> [Revision] {
+        guard loader.reader.isCold else { return [] }
+        var needed = NeededRecords(in: node.store, maxKeys: RecordLoader.maxKeys)
+        needed.add(entry: entry)
+        return needed.revisions
+    }
+
+    private func waitForRoom(_ entry: [UInt8], _ call: ServerCall, then body: @escaping (Outcome) -> Void) {
         // The keys that the entry covers may change while it waits, so the estimate is repeated.
         wait(for: (try? cost(of: entry, call).get()) ?? Self.entryOverheadBytes, call) { [self] outcome in
             guard case .success(var slot) = outcome else { return body(outcome) }

@@ -30,9 +30,12 @@ enum DecodingCost: Equatable {
         var left = Self.maxFields
         if body.count > Self.maxFields {
             // Each value but the first follows one of these. Base64 contains none of them.
-            for byte in body where byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") {
-                left -= 1
-                if left < 0 { break }
+            for character in ",{[".unicodeScalars {
+                var rest = body[...]
+                while left >= 0, let found = rest.position(of: character) {
+                    left -= 1
+                    rest = rest[(found + 1)...]
+                }
             }
         }
         self.init(bytes: body.count, hasManyFields: left < 0)

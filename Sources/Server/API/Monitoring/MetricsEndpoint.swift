@@ -133,6 +133,10 @@ enum MetricsEndpoint {
             "Bytes of records that were verified in the background.",
             Double(status.scrubbedBytes.load(ordering: .relaxed)))
         out.single(
+            "moonraft_background_pause_seconds_total", .counter,
+            "Time for which backups, defragmentations and scrubs have paused, because syncs of the log were slow.",
+            status.background.pausedTime.inSeconds)
+        out.single(
             "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",
             Double(status.hashComparisons.load(ordering: .relaxed)))
         out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")

@@ -10,7 +10,7 @@ import NIOCore
 /// Reads long ranges on its own thread, so that they do not block other clients. The flows of all event loops share its time by
 /// fair queueing.
 ///
-/// Unchecked: `jobs` is guarded by `lock`.
+/// Unchecked: guarded by `lock`, which only `jobs` needs.
 package final class RangeThread: @unchecked Sendable {
     private enum Signal { case jobAdded, stop }
 

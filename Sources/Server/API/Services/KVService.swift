@@ -1,7 +1,7 @@
 // etcdserverpb.KV: Range, Put, DeleteRange, Txn, Compact.
 //
 // The log entry of a write is a header and the bytes of the request. Reads are served from the store on this event
-// loop, except for long ranges.
+// loop, except for long ranges and records that are not in memory.
 
 import MoonraftKVCodec
 import MoonraftMVCC
@@ -87,7 +87,9 @@ final class KVService {
     private func respond(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         guard request.call.isWanted() else { return request.reject(.abandoned, about: SlowRequest(txn: message)) }
         let cost = RequestCost(reading: txn, in: context.node.store, maxSteps: Self.maxStepsOnLoop).limited
-        if cost.steps > Self.maxStepsOnLoop || mustWait(request.call, responseBytes: cost.responseBytes) {
+        if cost.steps > Self.maxStepsOnLoop || mustWait(request.call, responseBytes: cost.responseBytes)
+            || needsDisk(.txn(txn))
+        {
             return longReads.respond(to: request, .txn, message.array)
         }
         do {
@@ -130,7 +132,7 @@ final class KVService {
     private func respond(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
         // The client may have cancelled while the request waited, for example for a leader.
         guard request.call.isWanted() else { return request.reject(.abandoned, about: SlowRequest(range: message)) }
-        if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
+        if isLong(range) || needsDisk(.range(range)) || (!request.call.hasRoom && !isSmall(range)) {
             return longReads.respond(to: request, .range, message.array)
         }
         do {
@@ -149,6 +151,14 @@ final class KVService {
         } catch {
             request.reject(RPCStatus(error), about: SlowRequest(range: message))
         }
+    }
+
+    /// Whether a read may have to wait for the disk, which only the range thread may do. Starts to load its records.
+    private func needsDisk(_ read: RequestOpView) -> Bool {
+        guard context.reader.isCold else { return false }
+        var needed = NeededRecords(in: context.node.store, maxKeys: RecordLoader.maxKeys)
+        needed.add(read)
+        return !needed.isComplete || !context.loader.request(needed.revisions)
     }
 
     private func mustWait(_ call: ServerCall, responseBytes: Int) -> Bool {

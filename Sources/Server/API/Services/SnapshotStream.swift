@@ -4,8 +4,8 @@
 // The copy is an etcd database, so etcd's tools can use the file. A client that sends the header
 // `moonraft-snapshot-format: moonraft` gets the backend's own file instead, which is made and restored faster.
 //
-// A separate thread makes and reads the copy. It hands over a few chunks at a time and waits until the call can send
-// more. So a slow client needs a file on disk but no memory, and it delays nobody else.
+// A separate thread makes the copy. It hands over a few chunks at a time and waits until the call can send
+// more. So a slow client needs neither memory nor a file, and it delays nobody else.
 
 import MoonraftBackup
 import MoonraftRPC
@@ -64,7 +64,8 @@ final class SnapshotStream: CallHandler {
         let back = LoopContinuation(on: context.loop) { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
-            sharedCounters: context.sharedCounters, node: context.node, format: format
+            sharedCounters: context.sharedCounters, node: context.node, format: format,
+            quotaBytes: context.options.quotaBytes
         ) { output in
             loop.eventLoop.execute { loop.batch { back.body(output) } }
         }

@@ -2,6 +2,8 @@
 
 import MoonraftBackup
 import MoonraftBase
+import MoonraftBolt
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
@@ -12,23 +14,23 @@ import Synchronization
 /// Makes and reads one copy, on a thread that ends afterwards.
 final class SnapshotWorker: Sendable {
     enum Output: Sendable {
-        /// Encoded responses. The receiver calls ``response(_:)`` when it can take more.
+        /// Encoded responses. The receiver calls ``respond(_:)`` when it can take more.
         case chunks([[UInt8]])
         case ended(RPCStatus)
     }
 
-    enum Response: Sendable { case more, stop }
+    enum Response: Sendable { case more, stop, overrun }
 
-    /// The maximum number of copies at a time. Each needs disk space and a thread.
+    /// The maximum number of copies at a time. Each needs a thread, and keeps the database from reusing pages.
     static let maxCopies = 4
     private static let chunkBytes = 32 << 10
-    private static let chunksAtOnce = 32
 
     private let responses = Mailbox<Response>(capacity: 4)
     private let sharedCounters: SharedCounters
-    private let directory: String
+    private let pacer: BackgroundPacer
+    private let quotaBytes: Int64?
     private let format: BackendCopyFormat
-    /// How long the client may take nothing. It would otherwise keep its copy and its place forever.
+    /// How long the client may take nothing. It would otherwise keep its place forever.
     private let timeout: Duration
     private let report: LogEventHandler
     private let scrub: @Sendable () -> Void
@@ -36,12 +38,13 @@ final class SnapshotWorker: Sendable {
 
     /// Returns nil if ``maxCopies`` copies are already in progress.
     init?(
-        sharedCounters: SharedCounters, node: Node, format: BackendCopyFormat,
+        sharedCounters: SharedCounters, node: Node, format: BackendCopyFormat, quotaBytes: Int64?,
         output: @escaping @Sendable (Output) -> Void
     ) {
         guard sharedCounters.beginCopy(limit: Self.maxCopies) else { return nil }
         self.sharedCounters = sharedCounters
-        directory = node.snapshotDirectory
+        pacer = node.status.background
+        self.quotaBytes = quotaBytes
         timeout = node.options.backend.readerTimeout
         report = node.report
         scrub = { node.scrubNow() }
@@ -56,7 +59,7 @@ final class SnapshotWorker: Sendable {
     func giveUp() { sharedCounters.endCopy() }
 
     func start(_ backend: Backend) {
-        OwnedThread(name: "snapshot") { [self] in
+        OwnedThread(name: "snapshot", nice: OwnedThread.bulkNice) { [self] in
             let status = run(backend)
             sharedCounters.endCopy()
             output(.ended(status))
@@ -64,50 +67,63 @@ final class SnapshotWorker: Sendable {
     }
 
     private func run(_ backend: Backend) -> RPCStatus {
-        do {
-            let start = Instant.now
-            let copy = try BackendCopy(of: backend, in: directory, format: format)
+        let start = Instant.now
+        let copy = BackendCopy(of: backend, pacer: pacer) { [responses] in responses.post(.overrun) }
+        var ending: RPCStatus?
+        var hasSent = false
+        do throws(BackendError) {
+            let (byteCount, digest) = try copy.run(format) { [self] chunk, remaining throws(DiskError) in
+                // The next chunk is made while the loop sends the last one.
+                if hasSent { ending = waitForClient() }
+                if ending != nil { throw DiskError(.read, path: backend.path, .snapshotTooOld) }
+                hasSent = true
+                output(.chunks(Self.messages(chunk, remaining: remaining)))
+            }
             sharedCounters.copied(in: Instant.now - start)
-            return try send(copy)
-        } catch BackendCopyError.backend(let error) where error.isDamage {
+            if format == .etcd, let text = quotaWarning(forExportOf: byteCount, quotaBytes: quotaBytes) {
+                report(.note(.warning, text))
+            }
+            output(.chunks([digest.withUnsafeBytes { Self.message($0, remaining: 0) }]))
+            return .ok
+        } catch {
+            if let ending { return ending }
+            if case .disk(let error) = error, error.reason == .snapshotTooOld { return Self.overrun }
+            guard error.isDamage else { return RPCStatus(.internal, "\(error)") }
             scrub()
             return RPCStatus(.dataLoss, "moonraft: \(error)")
-        } catch let error as BackendCopyError {
-            guard case .noRoom = error else { return RPCStatus(.internal, "\(error)") }
-            return RPCStatus(.resourceExhausted, "moonraft: \(error)")
-        } catch {
-            return RPCStatus(.internal, "\(error)")
         }
     }
 
-    private func send(_ copy: BackendCopy) throws -> RPCStatus {
-        var sent: UInt64 = 0
-        while sent < copy.byteCount {
-            var messages: [[UInt8]] = []
-            while messages.count < Self.chunksAtOnce, sent < copy.byteCount {
-                let chunk = try copy.next(Self.chunkBytes)
-                sent += UInt64(chunk.count)
-                messages.append(Self.message(chunk, remaining: copy.byteCount - sent))
-            }
-            output(.chunks(messages))
-            switch wait() {
-            case .more: continue
-            case .stop: return RPCStatus(.cancelled, "context canceled")
-            case nil:
-                let reason = "the client has stopped reading its snapshot (storage.reader-timeout)"
-                report(.note(.warning, "a Snapshot call was ended: \(reason)"))
-                return RPCStatus(.deadlineExceeded, "moonraft: \(reason)")
-            }
+    private static let overrun = RPCStatus(
+        .deadlineExceeded,
+        "moonraft: the snapshot was read too slowly: the database must reuse its pages (storage.reader-timeout)")
+
+    /// Nil if the client takes more.
+    private func waitForClient() -> RPCStatus? {
+        switch wait() {
+        case .more: return nil
+        case .stop: return RPCStatus(.cancelled, "context canceled")
+        case .overrun: return Self.overrun
+        case nil:
+            let reason = "the client has stopped reading its snapshot (storage.reader-timeout)"
+            report(.note(.warning, "a Snapshot call was ended: \(reason)"))
+            return RPCStatus(.deadlineExceeded, "moonraft: \(reason)")
         }
-        output(.chunks([Self.message(copy.digest, remaining: 0)]))
-        return .ok
+    }
+
+    private static func messages(_ chunk: UnsafeRawBufferPointer, remaining: UInt64) -> [[UInt8]] {
+        stride(from: 0, to: chunk.count, by: chunkBytes).map { start in
+            let blob = chunk[start...].prefix(chunkBytes)
+            return message(
+                UnsafeRawBufferPointer(rebasing: blob), remaining: remaining + UInt64(chunk.count - blob.endIndex))
+        }
     }
 
     /// SnapshotResponse {2 remaining_bytes, 3 blob, 4 version}. As in etcd, it has no header.
-    private static func message(_ blob: [UInt8], remaining: UInt64) -> [UInt8] {
+    private static func message(_ blob: UnsafeRawBufferPointer, remaining: UInt64) -> [UInt8] {
         var writer = ByteWriter(capacity: blob.count + 32)
         writer.uint64(2, remaining)
-        blob.withUnsafeBytes { writer.data(3, $0) }
+        writer.data(3, blob)
         writer.string(4, ProductVersion.storage)
         return writer.bytes
     }
@@ -118,9 +134,7 @@ final class SnapshotWorker: Sendable {
         while Instant.now < deadline {
             var batch: [Response] = []
             responses.take(into: &batch, deadline: deadline)
-            // `stop` takes precedence.
-            if batch.contains(.stop) { return .stop }
-            if let response = batch.first { return response }
+            if let response = batch.first(where: { $0 != .more }) ?? batch.first { return response }
         }
         return nil
     }

@@ -26,6 +26,10 @@ final class WatchHub {
     /// Stalled watchers whose streams have become writable.
     private var resuming: Deque<Watcher> = []
     private var syncedCount = 0
+    /// The watchers that ask for previous values.
+    private var previousCount = 0
+    /// The first items of the backlog, whose previous values have been loaded.
+    private var loadedItems = 0
     private var subscriber: EventSubscriber?
     private var isActive = false
     private var isPassScheduled = false
@@ -55,6 +59,10 @@ final class WatchHub {
     /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
+    /// The previous values of further events of one revision are read one after the other.
+    private static let maxLoadedPerRevision = 4 * RecordLoader.maxKeys
+    /// A step through history may wait for its events, and for their previous values.
+    private static let maxWaitsPerPass = 2
     private static let resumedPerPass = 500
     /// The approximate memory of a watcher without its keys.
     private static let watcherBytes = 256
@@ -115,6 +123,7 @@ final class WatchHub {
     /// Adds a watcher after its creation has been confirmed to the client.
     func add(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8]) {
         activate()
+        if watcher.variant.withPrevious { previousCount += 1 }
         memory.add(Self.watcherBytes + key.count + rangeEnd.count, for: watcher.stream.client)
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
@@ -129,6 +138,7 @@ final class WatchHub {
     func remove(_ watcher: Watcher) {
         move(watcher, to: .detached)
         if let range = group(of: watcher) {
+            if watcher.variant.withPrevious { previousCount -= 1 }
             memory.add(-(Self.watcherBytes + range.key.count + range.rangeEnd.count), for: watcher.stream.client)
         }
         if let token = watcher.token.take() { all.remove(token) }
@@ -199,12 +209,35 @@ final class WatchHub {
         let eventLoop = context.loop.eventLoop
         let end = eventLoop.now + Self.deliveryQuantum
         while let item = backlog.popFirst() ?? takeEvents() {
+            if loadedItems == 0, previousCount > 0, context.reader.isCold, !loadPreviousValues(from: item) { return }
+            loadedItems = max(0, loadedItems - 1)
             handle(item)
             guard backlog.isEmpty || eventLoop.now < end else {
                 return context.loop.scheduler.add(to: context.loop.ownFlow) { [weak self] in self?.deliverBacklog() }
             }
         }
         isDelivering = false
+    }
+
+    /// Requests the previous values of the next events. If some are on the disk, it puts the item back, returns false and delivers
+    /// the backlog later.
+    private func loadPreviousValues(from item: BacklogItem) -> Bool {
+        var revisions: [Revision] = []
+        for next in [item] + backlog.prefix(RecordLoader.maxKeys) where revisions.count < RecordLoader.maxKeys {
+            loadedItems += 1
+            if case .event(.revision(let batch)) = next { revisions += previousRecords(in: batch, watchedIn: all) }
+        }
+        let request = { [loader = context.loader] in loader.request(revisions) }
+        if request() { return true }
+        backlog.prepend(item)
+        context.loader.wait(until: request) { [weak self] in self?.deliverBacklog() }
+        return false
+    }
+
+    private func previousRecords(in batch: EventBatch, watchedIn index: WatcherIndex<Watcher>) -> [Revision] {
+        batch.events.prefix(Self.maxLoadedPerRevision).compactMap {
+            batch.with($0.key, index.matches) ? $0.previous : nil
+        }
     }
 
     /// Fills the backlog, and returns its first item. Until then the events stay in the subscriber's queue, which is bounded.
@@ -321,17 +354,36 @@ final class WatchHub {
 
     /// Reads one step of history for all unsynced watchers together. Clients take turns: it begins with the oldest
     /// watcher of one client whose stream takes events. Reading for the others would be in vain, so they wait for `resume`.
-    private func pass() {
+    ///
+    /// - Parameter waitsLeft: how often it may still wait for the disk.
+    private func pass(waitsLeft: Int = WatchHub.maxWaitsPerPass) {
         isPassScheduled = false
         resumeSome()
-        if !resuming.isEmpty { schedulePass() }
-        guard let from = nextRevisionToRead() else { return joinCaughtUp() }
+        // After a wait, the turn still belongs to the same client.
+        guard let from = nextRevisionToRead(advances: waitsLeft == Self.maxWaitsPerPass) else {
+            if !resuming.isEmpty { schedulePass() }
+            return joinCaughtUp()
+        }
+        let isCold = context.reader.isCold
+        func waits(until request: @escaping () -> Bool) -> Bool {
+            guard isCold, waitsLeft > 0, !request() else { return false }
+            isPassScheduled = true
+            context.loader.wait(until: request) { [weak self] in self?.pass(waitsLeft: waitsLeft - 1) }
+            return true
+        }
+        if waits(until: { [context] in context.reader.prefetch(from: Revision(main: from, sub: 0), waits: false) }) {
+            return
+        }
         do throws(MVCCError) {
             var batches: [EventBatch] = []
             let next = try context.node.store.history(
-                from: from, through: deliveredRevision, maxEvents: Self.eventsPerPass,
+                from: from, through: deliveredRevision, maxEvents: isCold ? RecordLoader.maxKeys : Self.eventsPerPass,
                 maxBytes: Self.bytesPerPass, reader: context.reader, keys: behind.matches
             ) { batches.append($0) }
+            if isCold, previousCount > 0 {
+                let previous = batches.flatMap { previousRecords(in: $0, watchedIn: behind) }
+                if waits(until: { [context] in context.loader.request(previous) }) { return }
+            }
             var rest = batches[...]
             while !rest.isEmpty { deliverHistory(takingFrom: &rest, since: from) }
             for (watcher, _) in behindEntries.values where (from..<max(from, next)).contains(watcher.nextRevision) {
@@ -351,13 +403,14 @@ final class WatchHub {
         if hasPassWork { schedulePass() }
     }
 
-    private func nextRevisionToRead() -> Int64? {
+    private func nextRevisionToRead(advances: Bool) -> Int64? {
         var oldest: [String: Int64] = [:]
         for (watcher, _) in behindEntries.values
         where watcher.nextRevision <= deliveredRevision && watcher.stream.takesEvents() {
             let client = watcher.stream.client.name
             oldest[client] = min(oldest[client] ?? .max, watcher.nextRevision)
         }
+        if !advances, let revision = oldest[lastCaughtUp] { return revision }
         guard let client = oldest.keys.filter({ $0 > lastCaughtUp }).min() ?? oldest.keys.min() else { return nil }
         lastCaughtUp = client
         return oldest[client]

@@ -9,40 +9,34 @@ import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 
-/// One export. It reads a single commit, whose pages stay pinned until the end, or until a limit of its
-/// ``LongRead``.
+/// One pass over the commit that a reader has pinned.
 final class EtcdExport {
+    /// A pass calls `step` after about this many bytes of records.
+    private static let stepBytes = 1 << 20
+
     private let reader: BackendReader
-    private let longRead: LongRead
+    private let step: () throws(DiskError) -> Void
+    private let onlyMeasures: Bool
     private var writer: BoltWriter
     private var meta = StoredMeta()
     private var leaseClock: Int64 = 0
     /// The main revision of the newest record.
     private var newest: Int64 = 0
+    private var bytesInStep = 0
 
-    /// Writes the last commit to a new file.
-    ///
-    /// - Returns: the length of the file.
-    static func write(_ backend: Backend, to file: DiskFile, on disk: any Disk) throws(BackendCopyError) -> UInt64 {
-        do throws(BackendError) {
-            let reader = try backend.makeReader()
-            try reader.renew()
-            defer { reader.reset() }
-            let longRead = try backend.beginLongRead("snapshot for a client")
-            return try EtcdExport(reader, longRead, BoltWriter(file, on: disk)).run()
-        } catch {
-            if case .disk(let error) = error { throw .disk(error) }
-            throw .backend(error)
-        }
-    }
-
-    private init(_ reader: BackendReader, _ longRead: LongRead, _ writer: BoltWriter) {
-        self.longRead = longRead
+    /// - Parameters:
+    ///   - output: nil to verify the records and to measure the file, which need not decompress them.
+    ///   - step: may block, or end the export.
+    init(_ reader: BackendReader, output: BoltWriter.Output?, step: @escaping () throws(DiskError) -> Void) {
         self.reader = reader
-        self.writer = writer
+        self.step = step
+        onlyMeasures = output == nil
+        writer = BoltWriter(output: output)
     }
 
-    private func run() throws(BackendError) -> UInt64 {
+    /// - Returns: the length of the file, and its first pages.
+    @discardableResult
+    func run() throws(BackendError) -> (byteCount: UInt64, firstPages: [UInt8]) {
         guard let stored = try reader.storedMeta() else {
             throw .corrupt(path: "meta", detail: "a value is malformed")
         }
@@ -61,7 +55,7 @@ final class EtcdExport {
             try copy(bucket, unchanged: true)
             try end("\(EtcdBuckets.ownMeta).\(bucket.name)")
         }
-        return try onDisk { writer throws(DiskError) in try writer.finish() }
+        return try onDisk { writer throws(DiskError) in (try writer.finish(), writer.firstPages) }
     }
 
     private func end(_ name: String) throws(BackendError) {
@@ -71,9 +65,13 @@ final class EtcdExport {
     private func copy(_ bucket: BackendBucket, unchanged: Bool = false) throws(BackendError) {
         var failure: DiskError?
         var isSound = true
-        try reader.scan(bucket) { key, value in
+        try reader.scan(bucket, decompresses: !onlyMeasures) { key, value in
             do throws(DiskError) {
-                try longRead.proceed()
+                bytesInStep += key.count + value.count
+                if bytesInStep >= Self.stepBytes {
+                    bytesInStep = 0
+                    try step()
+                }
                 if !unchanged {
                     isSound = try put(bucket, key, value)
                 } else if bucket == .meta, key.elementsEqual(Backend.formatKey.utf8) {
@@ -101,7 +99,11 @@ final class EtcdExport {
         switch bucket {
         case .key:
             newest = RevisionKey(key)?.main ?? newest
-            try writer.put(key: key, value: value)
+            if onlyMeasures {
+                try writer.measure(key: key, valueBytes: reader.plainLength(of: value))
+            } else {
+                try writer.put(key: key, value: value)
+            }
             return true
         case .cluster where key.elementsEqual(StateKey.clusterVersion.utf8): return true
         // etcd does not know this type, and could not clear it.

@@ -1,28 +1,16 @@
-// A copy of the backend for a client. The copy is a file without a name, so the system removes it even if this
-// process is killed.
+// A copy of the backend for a client. It needs no room on the member's disk: it is passed on while it is read from one commit.
+//
+// Both formats must state their length at the beginning, and no client should get a part of a damaged database. So a first pass
+// verifies the records and measures the copy.
 
 import Glibc
+import MoonraftBase
+import MoonraftBolt
 import MoonraftCryptography
 import MoonraftDisk
 import MoonraftNode
 import MoonraftStateMachine
 import MoonraftStorage
-import Synchronization
-
-/// Why no copy can be made.
-package enum BackendCopyError: Error, Sendable, CustomStringConvertible {
-    case backend(BackendError)
-    case disk(DiskError)
-    case noRoom(DiskSpace.Missing)
-
-    package var description: String {
-        switch self {
-        case .backend(let error): "\(error)"
-        case .disk(let error): "\(error)"
-        case .noRoom(let missing): "\(missing)"
-        }
-    }
-}
 
 /// The format of a copy.
 package enum BackendCopyFormat: String, Sendable {
@@ -32,106 +20,97 @@ package enum BackendCopyFormat: String, Sendable {
     case etcd
 }
 
-/// A consistent copy that can be read once from beginning to end. Used by one thread.
+/// One consistent copy, within the limits of a ``LongRead``. Writes continue meanwhile. Used by one thread.
 package final class BackendCopy {
-    private static let numbers = Atomic<UInt64>(0)
+    /// Takes the next bytes, about 1 MiB, and the number of those that follow.
+    package typealias Consumer = (_ chunk: UnsafeRawBufferPointer, _ remaining: UInt64) throws(DiskError) -> Void
 
-    /// Length of the copy in bytes, without the digest.
-    package let byteCount: UInt64
-    private let disk = PosixDisk()
-    private let file: DiskFile
-    private var offset: UInt64 = 0
+    private static let purpose = "snapshot for a client"
+
+    private let backend: Backend
+    private let pacer: BackgroundPacer
+    private let release: @Sendable () -> Void
     private let hash = RunningHash(.sha256)
+    private var stepStart = Instant.now
 
-    /// Copies the backend as of its last commit. Writes continue meanwhile.
-    ///
-    /// - Parameter directory: a directory on the backend's disk for the copy.
+    /// - Parameter release: called on another thread at a limit. It must make the consumer return.
     package init(
-        of backend: Backend, in directory: String, format: BackendCopyFormat = .moonraft
-    ) throws(BackendCopyError) {
-        let needed: UInt64
-        do throws(BackendError) {
-            let used = try backend.sizes().inUseBytes
-            // bbolt needs a few bytes more for each record.
-            needed = format == .etcd ? used + used / 4 : used
-        } catch {
-            throw .backend(error)
-        }
-        do throws(DiskSpace.Missing) {
-            try DiskSpace.check(directory, for: needed)
-        } catch {
-            throw .noRoom(error)
-        }
-        let path = "\(directory)/copy-\(Self.numbers.add(1, ordering: .relaxed).newValue)"
-        let disk = disk
-        do throws(DiskError) {
-            // A process that was killed between the next two steps leaves this file behind.
-            try? disk.remove(path)
-            file = try disk.open(path, .createNew)
-            try disk.remove(path)
-        } catch {
-            throw .disk(error)
-        }
-        do throws(BackendCopyError) {
-            byteCount = try Self.fill(file, disk, from: backend, format)
-        } catch {
-            try? disk.close(file)
-            throw error
+        of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), release: @escaping @Sendable () -> Void = {}
+    ) {
+        self.backend = backend
+        self.pacer = pacer
+        self.release = release
+    }
+
+    /// Copies the last commit.
+    ///
+    /// - Returns: the length of the copy, and its SHA-256.
+    package func run(_ format: BackendCopyFormat, _ consume: @escaping Consumer) throws(BackendError) -> (
+        byteCount: UInt64, digest: [UInt8]
+    ) {
+        let byteCount = format == .etcd ? try export(consume) : try copyFile(consume)
+        return (byteCount, hash.digest.bytes)
+    }
+
+    private func export(_ consume: @escaping Consumer) throws(BackendError) -> UInt64 {
+        try withCommit { reader, step throws(BackendError) in
+            let (byteCount, firstPages) = try EtcdExport(reader, output: nil, step: step).run()
+            var sent: UInt64 = 0
+            let output: BoltWriter.Output = { [self] bytes, offset throws(DiskError) in
+                guard offset > 0 else { return precondition(bytes == firstPages, "two exports of one commit differ") }
+                try (sent == 0 ? firstPages + bytes : bytes).withRawBytes { chunk throws(DiskError) in
+                    sent += UInt64(chunk.count)
+                    try pass(chunk, remaining: byteCount - sent, to: consume)
+                }
+                try step()
+            }
+            try EtcdExport(reader, output: output, step: step).run()
+            return byteCount
         }
     }
 
-    /// Returns the length of the copy.
-    private static func fill(
-        _ file: DiskFile, _ disk: PosixDisk, from backend: Backend, _ format: BackendCopyFormat
-    ) throws(BackendCopyError) -> UInt64 {
-        if format == .etcd { return try EtcdExport.write(backend, to: file, on: disk) }
-        let size: UInt64
-        do throws(BackendError) {
-            size = try BackendStream.copy(backend, purpose: "snapshot for a client") {
-                chunk, offset throws(DiskError) in
-                try disk.write(file, at: offset, chunk)
-            }
-        } catch {
-            throw .backend(error)
-        }
+    private func copyFile(_ consume: Consumer) throws(BackendError) -> UInt64 {
         // LMDB copies pages without looking at the checksums in them.
-        do throws(BackendFileError) {
-            try BackendFile(disk: disk, file: file, byteCount: size).walk { _, _, _ in }
-        } catch {
-            throw .backend(.corrupt(path: BackendFiles.data(backend.path), detail: error.description))
+        try withCommit { reader, step throws(BackendError) in
+            try reader.verifyState()
+            _ = try EtcdExport(reader, output: nil, step: step).run()
         }
-        return size
+        var byteCount: UInt64 = 0
+        return try BackendStream.copy(backend, purpose: Self.purpose) { chunk, offset throws(DiskError) in
+            if offset == 0 { byteCount = BackendFile.byteCount(ofCopyBeginningWith: chunk) }
+            try pass(chunk, remaining: byteCount - min(byteCount, offset + UInt64(chunk.count)), to: consume)
+            giveWay()
+        }
     }
 
-    deinit { try? disk.close(file) }
-
-    /// The next bytes, at most `limit`; empty at the end.
-    package func next(_ limit: Int) throws(BackendCopyError) -> [UInt8] {
-        let count = Int(min(UInt64(limit), byteCount - offset))
-        let bytes: [UInt8]
-        do throws(DiskError) {
-            bytes = try disk.read(file, at: offset, count: count)
-            guard bytes.count == count else {
-                throw DiskError(.read, path: file.path, .unexpectedEnd)
-            }
-        } catch {
-            throw .disk(error)
+    private func withCommit<Value>(
+        _ body: (BackendReader, _ step: @escaping () throws(DiskError) -> Void) throws(BackendError) -> Value
+    ) throws(BackendError) -> Value {
+        let reader = try backend.makeReader()
+        try reader.renew()
+        defer { reader.reset() }
+        let longRead = try backend.beginLongRead(Self.purpose, release: release)
+        return try body(reader) { [self] () throws(DiskError) in
+            giveWay()
+            try longRead.proceed()
         }
-        offset += UInt64(count)
-        hash.update(bytes)
-        return bytes
     }
 
-    /// SHA-256 of all bytes that `next` has returned.
-    package var digest: [UInt8] { hash.digest.bytes }
+    private func pass(_ chunk: UnsafeRawBufferPointer, remaining: UInt64, to consume: Consumer) throws(DiskError) {
+        hash.update(chunk)
+        giveWay()
+        try consume(chunk, remaining)
+        // Waiting for the client is no work.
+        stepStart = .now
+    }
+
+    private func giveWay() {
+        pacer.giveWay(after: stepStart)
+        stepStart = .now
+    }
 }
 
 extension Backend {
     /// The index of the last log entry whose effects are committed; 0 before the first commit.
-    package func committedIndex() throws(BackendError) -> UInt64 {
-        let reader = try makeReader()
-        try reader.renew()
-        let meta = try reader.storedMeta()
-        return meta?.appliedIndex ?? 0
-    }
+    package func committedIndex() throws(BackendError) -> UInt64 { try committedMeta()?.appliedIndex ?? 0 }
 }

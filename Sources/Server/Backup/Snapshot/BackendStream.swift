@@ -4,6 +4,7 @@
 
 import Glibc
 import MoonraftDisk
+import MoonraftKVCodec
 import MoonraftNode
 import MoonraftStorage
 import Synchronization
@@ -36,6 +37,25 @@ enum BackendStream {
         func end() { shutdown(writing, Int32(SHUT_RDWR)) }
     }
 
+    /// Loads the pages that LMDB is about to copy, which follows the order of the records. It would read them one by one.
+    private struct Readahead {
+        private static let distanceBytes: UInt64 = 4 << 20
+
+        let reader: BackendReader?
+        var next: RevisionKey? = RevisionKey(main: 0, sub: 0)
+        var offset: UInt64 = 0
+
+        mutating func advance(to copied: UInt64) {
+            guard let reader, reader.isCold, (try? reader.renew()) != nil else { return }
+            defer { reader.reset() }
+            while offset < copied + Self.distanceBytes, let start = next {
+                let (_, bytes, end) = reader.prefetch(from: start, .waiting)
+                offset += UInt64(bytes)
+                next = end
+            }
+        }
+    }
+
     /// Passes the copy to `consume` in chunks, each with its offset. `consume` may block for any time.
     ///
     /// - Returns: the length of the copy.
@@ -59,8 +79,10 @@ enum BackendStream {
             buffer.deallocate()
         }
         var offset: UInt64 = 0
+        var readahead = Readahead(reader: try? backend.makeReader())
         do throws(DiskError) {
             while true {
+                readahead.advance(to: offset)
                 let count = recv(sockets.reading, buffer.baseAddress, buffer.count, Int32(MSG_WAITALL))
                 if count < 0, errno == EINTR { continue }
                 guard count >= 0 else { throw DiskError(.read, path: backend.path, .system(errno)) }

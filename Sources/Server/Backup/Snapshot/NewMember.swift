@@ -36,7 +36,7 @@ struct NewMember {
         // The map must hold the whole file whatever the setting says. LMDB can need more pages than bbolt.
         var configuration = backend
         configuration.mapBytes = max(configuration.mapBytes, 2 * bytes + (64 << 20))
-        try file.install(in: directory.database, configuration)
+        try file.install(in: directory.database, configuration, mayCompress: meta.allowsCompression)
         try writeState(to: Backend(path: directory.database, configuration: configuration))
         let log = try WAL.create(
             disk: disk, directory: directory.wal, configuration: wal,

@@ -20,7 +20,8 @@ package enum OfflineDefragmentation {
         let backend = try Backend(path: directory.database, configuration: options.backend)
         let before = try backend.sizes()
         try DiskSpace.check(directory.database, for: before.inUseBytes)
-        let rebuild = try BackendRebuild(of: backend)
+        let rebuild = try BackendRebuild(
+            of: backend, mayBeginCompression: backend.committedMeta()?.allowsCompression == true)
         do {
             while try rebuild.copyRecords(maxBytes: stepBytes) > 0 {}
             try rebuild.copyState()

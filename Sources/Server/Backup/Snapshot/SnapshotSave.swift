@@ -30,7 +30,7 @@ package enum SnapshotSave {
             }
             let backend = try Backend(path: directory.database, configuration: options.backend)
             let missing = try missingEntries(backend, directory, options.wal)
-            let bytes = try write(backend, directory.snapshots, to: path, disk, format)
+            let bytes = try write(backend, to: path, disk, format)
             return Outcome(missingEntries: missing, byteCount: bytes)
         } catch {
             throw SnapshotError("\(error)")
@@ -55,14 +55,14 @@ package enum SnapshotSave {
     }
 
     private static func write(
-        _ backend: Backend, _ scratch: String, to path: String, _ disk: PosixDisk, _ format: BackendCopyFormat
+        _ backend: Backend, to path: String, _ disk: PosixDisk, _ format: BackendCopyFormat
     ) throws -> UInt64 {
         var file = try FileReplacement(of: path, suffix: ".part", on: disk)
         do {
-            let copy = try BackendCopy(of: backend, in: scratch, format: format)
-            while case let bytes = try copy.next(1 << 20), !bytes.isEmpty { try file.append(bytes) }
-            let size = file.size
-            try file.append(copy.digest)
+            let (size, digest) = try BackendCopy(of: backend).run(format) { chunk, _ throws(DiskError) in
+                try file.append([UInt8](chunk))
+            }
+            try file.append(digest)
             try file.commit(syncing: .fileAndDirectory)
             return size
         } catch {

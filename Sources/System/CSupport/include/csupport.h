@@ -54,6 +54,9 @@ int moonraft_thread_set_batch(void);
 // may have to wait for it.
 void moonraft_return_free_memory(void);
 
+// Drops pages of a mapped file from the page cache. Before Linux 5.4 it does nothing.
+void moonraft_page_out(void *_Nullable start, size_t length);
+
 // ---- files ----
 
 // open(2) and flock(2) without variadic arguments. They return -1 with errno on failure. O_CLOEXEC is always added.

@@ -1,0 +1,166 @@
+// Finds the pages of records without touching a page that is not in memory. LMDB has no call for that, so this code follows its
+// tree. BackendFile.swift describes the format.
+
+import CMoonraftLMDB
+import MoonraftKVCodec
+
+/// The tree of bucket `key` in one read transaction. Its results are only advice, so it gives up at a damaged page.
+struct RecordPages {
+    private static let headerBytes = 16
+    private static let nodeHeaderBytes = 8
+    /// The handle of LMDB's database of names.
+    private static let mainDatabase: MDB_dbi = 1
+
+    private let map: Int
+    private let pageCount: Int
+    private let root: Int
+    private let depth: Int
+    /// The pages that were needed and are not in memory. The pages below these are not known yet.
+    private(set) var missing: [PageCache.Extent] = []
+    /// The pages that a walk has passed.
+    private(set) var walkedPages = 0
+    /// The last branch page on each level that was found in memory.
+    private var checkedBranches = SIMD8<Int>(repeating: 0)
+
+    /// Nil for an empty bucket, and for a file whose pages are not those of this system.
+    init?(_ environment: BackendEnvironment, _ transaction: OpaquePointer) {
+        var value = MDB_val()
+        let code = Array(BackendBucket.key.name.utf8).withUnsafeBytes { name in
+            var key = MDB_val(name)
+            return mdb_get(transaction, Self.mainDatabase, &key, &value)
+        }
+        guard code == 0, value.mv_size == BackendFile.Database.byteCount,
+            environment.alignedPageBytes == PageCache.pageBytes,
+            let page = UnsafeRawPointer(bitPattern: Int(bitPattern: value.mv_data) & ~(PageCache.pageBytes - 1)),
+            let usedBytes = try? environment.usedBytes()
+        else { return nil }
+        pageCount = Int(usedBytes) / PageCache.pageBytes
+        // Each page begins with its number.
+        map = Int(bitPattern: page) &- page.load(as: Int.self) &* PageCache.pageBytes
+        depth = Int(value.bytes.loadUnaligned(fromByteOffset: 6, as: UInt16.self))
+        root = value.bytes.loadUnaligned(fromByteOffset: 40, as: Int.self)
+        guard (1..<checkedBranches.scalarCount).contains(depth) else { return nil }
+    }
+
+    /// Looks for the pages of one record.
+    mutating func find(_ key: UnsafeRawBufferPointer) {
+        var number = root
+        for level in 1...depth {
+            guard let page = page(number, level: level), let node = page.node(page.position(of: key)) else {
+                return
+            }
+            if level == depth { findValue(of: node) } else { number = node.child }
+        }
+    }
+
+    /// Looks for the pages of the records from `key` on.
+    ///
+    /// - Returns: the key at which it has stopped after `maxPages`; nil at the end of the bucket.
+    mutating func walk(from key: UnsafeRawBufferPointer, maxPages: Int) -> RevisionKey? {
+        walk(root, level: 1, from: key, maxPages: maxPages)
+    }
+
+    private mutating func walk(_ number: Int, level: Int, from key: UnsafeRawBufferPointer?, maxPages: Int)
+        -> RevisionKey?
+    {
+        walkedPages += 1
+        guard let page = page(number, level: level) else {
+            // The pages below a missing branch are not known, so the walk ends soon.
+            if level < depth { walkedPages += maxPages }
+            return nil
+        }
+        let first = key.map { page.position(of: $0) } ?? 0
+        for position in first..<max(first, page.count) {
+            guard let node = page.node(position) else { break }
+            if walkedPages >= maxPages, position > first { return RevisionKey(node.key) }
+            if level == depth {
+                findValue(of: node)
+            } else if let end = walk(
+                node.child, level: level + 1, from: position == first ? key : nil, maxPages: maxPages)
+            {
+                return end
+            }
+        }
+        return nil
+    }
+
+    private mutating func findValue(of node: Page.Node) {
+        guard let pages = node.overflowPages else { return }
+        walkedPages += pages.count
+        _ = isInMemory(pages.first, count: pages.count)
+    }
+
+    private mutating func page(_ number: Int, level: Int) -> Page? {
+        guard number >= 2, checkedBranches[level] == number || isInMemory(number, count: 1) else { return nil }
+        checkedBranches[level] = number
+        let start = UnsafeRawPointer(bitPattern: map &+ number &* PageCache.pageBytes)
+        return Page(bytes: UnsafeRawBufferPointer(start: start, count: PageCache.pageBytes))
+    }
+
+    private mutating func isInMemory(_ first: Int, count: Int) -> Bool {
+        guard first >= 2, first < pageCount, count <= pageCount - first else { return false }
+        let start = map &+ first &* PageCache.pageBytes
+        let extent = start..<start + count * PageCache.pageBytes
+        if missing.last?.contains(start) == true { return false }
+        if PageCache.holds(extent) { return true }
+        if let last = missing.last, last.upperBound == start {
+            missing[missing.count - 1] = last.lowerBound..<extent.upperBound
+        } else {
+            missing.append(extent)
+        }
+        return false
+    }
+
+    /// The position in the file of an address in the map.
+    func offset(of address: Int) -> Int { address - map }
+
+    /// A branch or leaf page.
+    private struct Page {
+        struct Node {
+            /// From the header to the end of the page.
+            let bytes: UnsafeRawBufferPointer
+            let key: UnsafeRawBufferPointer
+
+            var child: Int { bytes.loadUnaligned(as: Int.self) & (1 << 48 - 1) }
+
+            var overflowPages: (first: Int, count: Int)? {
+                let data = nodeHeaderBytes + key.count
+                guard bytes.loadUnaligned(fromByteOffset: 4, as: UInt16.self) == BackendFileWalker.bigData,
+                    data + 8 <= bytes.count
+                else { return nil }
+                let length = Int(bytes.loadUnaligned(as: UInt32.self))
+                return (
+                    bytes.loadUnaligned(fromByteOffset: data, as: Int.self),
+                    (headerBytes + length - 1) / PageCache.pageBytes + 1
+                )
+            }
+        }
+
+        let bytes: UnsafeRawBufferPointer
+
+        var count: Int { (min(number(at: 12), bytes.count) - headerBytes) / 2 }
+
+        private func number(at offset: Int) -> Int { Int(bytes.loadUnaligned(fromByteOffset: offset, as: UInt16.self)) }
+
+        func node(_ position: Int) -> Node? {
+            guard position < count else { return nil }
+            let offset = number(at: headerBytes + 2 * position)
+            let key = offset + nodeHeaderBytes
+            guard key <= bytes.count, key + number(at: offset + 6) <= bytes.count else { return nil }
+            return Node(
+                bytes: UnsafeRawBufferPointer(rebasing: bytes[offset...]),
+                key: UnsafeRawBufferPointer(rebasing: bytes[key..<key + number(at: offset + 6)]))
+        }
+
+        /// The last node whose key is at most `key`, or else the first. The first key of a branch stands for any.
+        func position(of key: UnsafeRawBufferPointer) -> Int {
+            var low = 0
+            var high = count
+            while high - low > 1 {
+                let middle = (low + high) / 2
+                if let node = node(middle), KeyRange.compare(node.key, key) <= 0 { low = middle } else { high = middle }
+            }
+            return low
+        }
+    }
+}

@@ -1,0 +1,70 @@
+import Glibc
+import MoonraftBase
+import Synchronization
+
+/// Decides from the syncs of the log how long background work must pause. It reads no clock.
+struct PaceController {
+    static let period = Duration.milliseconds(100)
+    /// Work pauses for at most this multiple of its own time, so it always ends.
+    static let maxFactor = 8.0
+    /// Clients do not feel a sync that is quicker than this, or than four times the usual one.
+    private static let harmlessSync = Duration.milliseconds(15)
+    /// Without a sync for this long, nobody writes.
+    private static let idleTime = Duration.seconds(1)
+
+    private var factor = 0.0
+    private var lastSync = Instant.distantPast
+    private var periodEnd = Instant.distantPast
+    private var isPeriodSlow = false
+    /// It follows quicker syncs at once, and slower ones within a minute or so.
+    private var usual: Duration?
+
+    mutating func synced(in time: Duration, now: Instant) {
+        if now >= periodEnd {
+            if !isPeriodSlow { factor *= 0.8 }
+            isPeriodSlow = false
+            periodEnd = now + Self.period
+            usual = usual.map { $0 + $0 / 200 }
+        }
+        let usual = min(usual ?? time, time)
+        self.usual = usual
+        lastSync = now
+        guard !isPeriodSlow, time > max(Self.harmlessSync, usual * 4) else { return }
+        isPeriodSlow = true
+        factor = min(max(2 * factor, 1), Self.maxFactor)
+    }
+
+    func isIdle(now: Instant) -> Bool { now > lastSync + Self.idleTime }
+
+    /// The pause after work that has taken this time.
+    func pause(after work: Duration, now: Instant) -> Duration { isIdle(now: now) ? .zero : work * factor }
+}
+
+/// Lets copies, scrubs and other work that no write waits for give way to the log, which uses the same disk. Any thread.
+package final class BackgroundPacer: Sendable {
+    /// A thread must notice in time that it should stop.
+    private static let maxPause = Duration.milliseconds(250)
+
+    private let controller = Mutex(PaceController())
+    private let pausedNanoseconds = Atomic<Int64>(0)
+
+    package init() {}
+
+    /// The time for which all threads together have paused.
+    package var pausedTime: Duration { .nanoseconds(pausedNanoseconds.load(ordering: .relaxed)) }
+
+    var isLogIdle: Bool { controller.withLock { $0.isIdle(now: .now) } }
+
+    func noteSync(_ time: Duration, endedAt now: Instant) { controller.withLock { $0.synced(in: time, now: now) } }
+
+    /// Blocks for a while if the log is slow. Call it after each step of a few milliseconds, with no lock held.
+    ///
+    /// - Parameter start: when the step began.
+    package func giveWay(after start: Instant) {
+        let now = Instant.now
+        let pause = min(controller.withLock { $0.pause(after: now - start, now: now) }, Self.maxPause)
+        guard pause.wholeMicroseconds > 0 else { return }
+        pausedNanoseconds.add(pause.wholeNanoseconds, ordering: .relaxed)
+        usleep(UInt32(pause.wholeMicroseconds))
+    }
+}

@@ -1,0 +1,83 @@
+import Glibc
+import MoonraftBase
+import MoonraftKVCodec
+import Testing
+
+@testable import MoonraftStorage
+
+/// A reader can have the pages of records loaded without waiting for them. In a directory that is in memory, nothing is ever
+/// missing, and the tests only walk the tree.
+@Suite struct PrefetchTests {
+    private let temporary = TemporaryDirectory()
+    private static let count: Int64 = 3_000
+
+    /// Short and long values in a tree of three levels, none of which is in memory.
+    private func coldReader() throws -> (reader: BackendReader, isEvicted: Bool) {
+        let path = temporary.path + "/db"
+        let values = (0..<Self.count).map { [UInt8](repeating: 1, count: $0 % 10 == 0 ? 9_000 : 900) }
+        try Backend(path: path).append(values: values, mayBeginCompression: false)
+        let backend = try Backend(path: path, checksRecords: false)
+        posix_fadvise(backend.environment.descriptor, 0, 0, POSIX_FADV_DONTNEED)
+        let reader = try backend.makeReader()
+        try reader.renew()
+        var pages = try #require(RecordPages(reader.used.0, reader.used.1))
+        _ = StoredRecords.key(2).withUnsafeBytes { pages.walk(from: $0, maxPages: .max / 2) }
+        return (reader, !pages.missing.isEmpty)
+    }
+
+    private func majorFaults(during body: () throws -> Void) rethrows -> Int {
+        var before = rusage()
+        var after = rusage()
+        let thisThread: Int32 = 1
+        getrusage(thisThread, &before)
+        try body()
+        getrusage(thisThread, &after)
+        return after.ru_majflt - before.ru_majflt
+    }
+
+    @Test func recordsThatWereRequestedAreReadWithoutWaitingForTheDisk() throws {
+        let (reader, isEvicted) = try coldReader()
+        let wanted = stride(from: 2, through: Self.count, by: 25).map { RevisionKey(main: $0, sub: 0) }
+        #expect(reader.prefetch(wanted, .starting) != isEvicted)
+        while !reader.prefetch(wanted, .starting) { usleep(100) }
+        let faults = try majorFaults { () throws in
+            for revision in wanted { #expect(try revision.withBytes { try reader.get(.key, key: $0) } != nil) }
+        }
+        #expect(faults <= 2, "only code may have been missing")
+    }
+
+    @Test func stepsOfAScanCoverEveryRecord() throws {
+        let (reader, _) = try coldReader()
+        var next = RevisionKey?(RevisionKey(main: 0, sub: 0))
+        var steps = 0
+        while let start = next {
+            next = reader.prefetch(from: start, .waiting).end
+            steps += 1
+        }
+        #expect(steps > 2)
+        #expect(reader.prefetch((2...Self.count + 1).map { RevisionKey(main: $0, sub: 0) }, .starting))
+    }
+
+    @Test func recordsAreRecentForAWhileUnlessManyOthersFollow() {
+        let cache = PageCache(memoryBytes: 8 << 20)
+        let start = Instant.distantPast + .seconds(1)
+        #expect(
+            [0, 20, 40].map { cache.lastOldRevision(newest: 100 + $0, now: start + .seconds($0)) } == [100, 100, 120])
+        cache.noteWritten(bytes: 2 << 20)
+        #expect(cache.lastOldRevision(newest: 500, now: start + .seconds(41)) == 500)
+    }
+
+    @Test func aFileIsColdForAWhileAfterAPageWasMissingAndAlwaysIfItExceedsTheMemory() {
+        let cache = PageCache(memoryBytes: 1 << 20)
+        let start = Instant.distantPast + .seconds(1)
+        cache.update(now: start, fileBytes: 4_096)
+        #expect(!cache.isCold)
+        cache.request(0..<0)
+        cache.update(now: start, fileBytes: 4_096)
+        #expect(cache.isCold)
+        cache.update(now: start + .seconds(31), fileBytes: 4_096)
+        #expect(!cache.isCold)
+        cache.update(now: start + .seconds(32), fileBytes: 1 << 20)
+        #expect(cache.isCold)
+    }
+}
