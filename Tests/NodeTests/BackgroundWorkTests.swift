@@ -28,9 +28,15 @@ import Testing
         sync(milliseconds: 30, periods: 2)
         #expect(pause == .milliseconds(20))
         sync(milliseconds: 30, periods: 20)
-        #expect(pause == .milliseconds(80))
+        #expect(pause == .milliseconds(40))
         sync(milliseconds: 1, periods: 30)
         #expect(pause < .milliseconds(1))
+    }
+
+    @Test mutating func lateWritesCountOnceInEachPeriod() {
+        sync(milliseconds: 1, periods: 5)
+        for _ in 0..<100 { controller.slowDown() }
+        #expect(pause == .milliseconds(10))
     }
 
     @Test mutating func workDoesNotPauseWhileNobodyWrites() {

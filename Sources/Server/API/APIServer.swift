@@ -63,6 +63,8 @@ package final class APIServer: Sendable {
         let window = SharedWindow(maxBytes: options.maxProposalWindowBytes) {
             [status = node.status, limit = options.maxBacklogBytes] in
             status.pendingBytes.load(ordering: .relaxed) > limit
+        } onLateWrite: { [status = node.status] in
+            status.background.noteLateWrite()
         }
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,

@@ -2,11 +2,11 @@ import Glibc
 import MoonraftBase
 import Synchronization
 
-/// Decides from the syncs of the log how long background work must pause. It reads no clock.
+/// Decides from the syncs of the log and from late writes how long background work must pause. It reads no clock.
 struct PaceController {
     static let period = Duration.milliseconds(100)
     /// Work pauses for at most this multiple of its own time, so it always ends.
-    static let maxFactor = 8.0
+    static let maxFactor = 4.0
     /// Clients do not feel a sync that is quicker than this, or than four times the usual one.
     private static let harmlessSync = Duration.milliseconds(15)
     /// Without a sync for this long, nobody writes.
@@ -29,7 +29,12 @@ struct PaceController {
         let usual = min(usual ?? time, time)
         self.usual = usual
         lastSync = now
-        guard !isPeriodSlow, time > max(Self.harmlessSync, usual * 4) else { return }
+        if time > max(Self.harmlessSync, usual * 4) { slowDown() }
+    }
+
+    /// Call it when clients have felt a delay.
+    mutating func slowDown() {
+        if isPeriodSlow { return }
         isPeriodSlow = true
         factor = min(max(2 * factor, 1), Self.maxFactor)
     }
@@ -40,7 +45,8 @@ struct PaceController {
     func pause(after work: Duration, now: Instant) -> Duration { isIdle(now: now) ? .zero : work * factor }
 }
 
-/// Lets copies, scrubs and other work that no write waits for give way to the log, which uses the same disk. Any thread.
+/// Lets copies, scrubs and other work that no write waits for give way to writes, which need the same disk and processors. Any
+/// thread.
 package final class BackgroundPacer: Sendable {
     /// A thread must notice in time that it should stop.
     private static let maxPause = Duration.milliseconds(250)
@@ -57,12 +63,17 @@ package final class BackgroundPacer: Sendable {
 
     func noteSync(_ time: Duration, endedAt now: Instant) { controller.withLock { $0.synced(in: time, now: now) } }
 
-    /// Blocks for a while if the log is slow. Call it after each step of a few milliseconds, with no lock held.
+    /// Call it when a small write has taken far longer than usual, for whatever reason.
+    package func noteLateWrite() { controller.withLock { $0.slowDown() } }
+
+    /// Blocks for a while if writes are slow. Call it after each step of a few milliseconds, with no lock held.
     ///
-    /// - Parameter start: when the step began.
-    package func giveWay(after start: Instant) {
+    /// - Parameters:
+    ///   - start: when the step began.
+    ///   - share: how much of the usual pause to take. Work that a client waits for takes less.
+    package func giveWay(after start: Instant, share: Double = 1) {
         let now = Instant.now
-        let pause = min(controller.withLock { $0.pause(after: now - start, now: now) }, Self.maxPause)
+        let pause = min(controller.withLock { $0.pause(after: now - start, now: now) } * share, Self.maxPause)
         guard pause.wholeMicroseconds > 0 else { return }
         pausedNanoseconds.add(pause.wholeNanoseconds, ordering: .relaxed)
         usleep(UInt32(pause.wholeMicroseconds))

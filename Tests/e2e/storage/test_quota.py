@@ -5,6 +5,7 @@ compaction on another one.
 """
 
 import json
+import os
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -20,7 +21,8 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 PLUGINS = Path(__file__).resolve().parents[3] / "plugins"
 FULL = ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
-LARGE = b"x" * 1_000_000
+# The quota counts compressed bytes.
+LARGE = os.urandom(1_000_000)
 
 
 @contextmanager
@@ -67,7 +69,7 @@ def test_a_member_that_missed_the_disarm_does_not_reject_writes(tmp_path):
     with full_cluster(tmp_path) as cluster:
         behind = frozen_follower(cluster)
         free_space(cluster, tmp_path)
-        writes = [behind.client.future("KV.Put", key=b"again", value=b"x" * 100_000, timeout=20),
+        writes = [behind.client.future("KV.Put", key=b"again", value=LARGE[:100_000], timeout=20),
                   behind.client.future("Lease.LeaseGrant", TTL=60, timeout=20),
                   behind.client.future("Lock.Lock", name=b"lock", timeout=20)]
         behind.wake()
@@ -102,7 +104,7 @@ def test_concurrent_writes_through_all_members_exceed_the_quota_by_at_most_a_qua
         cluster.start()
         leader, followers = leader_and_followers(cluster)
         cluster.link(leader, followers[0], delay=[0.1, 0.1])
-        writes = [member.client.future("KV.Put", key=b"%d/%s" % (number, member.name.encode()), value=b"x" * size, timeout=60)
+        writes = [member.client.future("KV.Put", key=b"%d/%s" % (number, member.name.encode()), value=LARGE[:size], timeout=60)
                   for number in range(QUOTA // size + 1) for member in cluster.list()]
         for write in writes:
             write.exception()

@@ -6,6 +6,7 @@ Method: flip bits in the database files of real members, while they run and whil
 import hashlib
 import json
 import re
+import os
 import shutil
 import time
 
@@ -96,7 +97,7 @@ def test_clients_move_on_while_a_member_is_repaired(tmp_path, binary):
         write(cluster.start())
         leader, (victim, other) = leader_and_followers(cluster)
         for number in range(20):
-            leader.client.put(b"/large/%d" % number, bytes(1 << 20))
+            leader.client.put(b"/large/%d" % number, os.urandom(1 << 20))
         flip(database(victim))
         eventually(lambda: "repair started" in victim.log_text(), 20)
         endpoints = "--endpoints=" + ",".join(member.address for member in (victim, leader, other))

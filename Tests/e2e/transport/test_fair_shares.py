@@ -8,7 +8,6 @@ measuring latencies; Benchmarks/neighbours.py measures those.
 import base64
 import itertools
 import os
-import resource
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -263,6 +262,7 @@ def test_an_index_of_half_the_budget_takes_no_new_keys_until_others_are_compacte
         assert "limits.memory" in failure(client.put, b"/new", b"v")[1]
         client.put(b"/old", b"changed")
         client.delete(b"/long/", prefix_end(b"/long/"))
+        client.call("Maintenance.Hash", timeout=PATIENCE)  # commits the tombstones, which fill the backlog
         client.compact(client.put(b"/old", b"again").header.revision, physical=True)
         client.put(b"/new", b"v")
     finally:
@@ -280,6 +280,6 @@ def test_a_malformed_weight_stops_the_start(tmp_path, element):
 
 
 def test_a_limited_address_space_gets_a_hint(tmp_path):
-    ended = subprocess.run(Server(tmp_path).command(), capture_output=True, text=True, timeout=PATIENCE,
-                           preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (16 << 30, 16 << 30)))
+    ended = subprocess.run(["prlimit", "--as=%d" % (16 << 30), *Server(tmp_path).command()], capture_output=True, text=True,
+                           timeout=PATIENCE)
     assert ended.returncode != 0 and "lower storage.map-size" in ended.stderr

@@ -7,6 +7,7 @@
 // Then a rename puts the new file in the old one's place, as with a received snapshot. It holds exactly the last
 // commit. After a crash before that, the next start removes the new file.
 
+import Glibc
 import MoonraftBase
 import MoonraftDisk
 
@@ -60,6 +61,10 @@ package final class BackendRebuild: @unchecked Sendable {
                 last = key
                 return bytes < maxBytes
             }
+        }
+        // The new file would push the pages that clients need out of the cache. They need its last records soon.
+        if bytes >= maxBytes, backend.environment.cache.exceedsMemory, let environment {
+            posix_fadvise(environment.descriptor, 0, 0, POSIX_FADV_DONTNEED)
         }
         // The smallest possible key after the last one.
         if let last { next = last + [0] }

@@ -15,6 +15,8 @@ final class PageCache: Sendable {
 
     private struct State {
         var coldUntil = Instant.distantPast
+        /// Until then recent records may be missing too.
+        var pressedUntil = Instant.distantPast
         var majorFaults = PageCache.majorFaults
         var exceedsMemory = false
         /// The newest revision and the bytes written, once a second, oldest first.
@@ -28,6 +30,8 @@ final class PageCache: Sendable {
     private static let coldTime = Duration.seconds(30)
     /// Records count as recent for this long, unless an eighth of the memory has been written since.
     private static let recentTime = Duration.seconds(30)
+    /// So many page faults between two updates show that the system drops recent pages too.
+    private static let pressureFaults = 4
     /// A smaller file is loaded quickly enough by page faults.
     private static let smallFileBytes = 16 << 20
     private static let maxScannedBytes = 256 << 20
@@ -47,6 +51,9 @@ final class PageCache: Sendable {
     /// Whether pages may be missing: some were lately, or the file is too large to stay in memory.
     var isCold: Bool { cold.load(ordering: .relaxed) }
 
+    /// Whether the file is too large to stay in memory.
+    var exceedsMemory: Bool { state.withLock { $0.exceedsMemory } }
+
     func opened(fileBytes: UInt64) {
         hasMissed.store(fileBytes > Self.smallFileBytes, ordering: .relaxed)
         cold.store(fileBytes > min(Self.smallFileBytes, memoryBytes / 2), ordering: .relaxed)
@@ -55,8 +62,10 @@ final class PageCache: Sendable {
 
     func update(now: Instant, fileBytes: UInt64) {
         state.withLock { state in
-            let hasFaulted = exchange(&state.majorFaults, with: Self.majorFaults) != state.majorFaults
-            if hasMissed.exchange(false, ordering: .relaxed) || (hasFaulted && fileBytes > Self.smallFileBytes) {
+            let before = exchange(&state.majorFaults, with: Self.majorFaults)
+            let faults = fileBytes > Self.smallFileBytes ? state.majorFaults - before : 0
+            if faults >= Self.pressureFaults { state.pressedUntil = now + Self.coldTime }
+            if hasMissed.exchange(false, ordering: .relaxed) || faults > 0 {
                 state.coldUntil = now + Self.coldTime
             }
             state.exceedsMemory = fileBytes > memoryBytes / 2
@@ -78,7 +87,7 @@ final class PageCache: Sendable {
             {
                 state.writes.removeFirst()
             }
-            return state.writes.first?.revision ?? .max
+            return now < state.pressedUntil ? .max : state.writes.first?.revision ?? .max
         }
     }
 

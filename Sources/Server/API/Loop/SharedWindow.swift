@@ -65,16 +65,21 @@ final class SharedWindow: @unchecked Sendable {
 
     private let lock = NIOLock()
     private let isBacklogged: @Sendable () -> Bool
+    private let onLateWrite: @Sendable () -> Void
     private let room: FairSemaphore
     private var controller: WindowController
     /// The last assured entry that was very late.
     private var lastLate: (flow: Flow, at: NIODeadline)?
     private var pauseEnd = NIODeadline.distantPast
 
-    /// - Parameter isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that
-    ///   must close the window too.
-    init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool) {
+    /// - Parameters:
+    ///   - isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that must close
+    ///     the window too.
+    ///   - onLateWrite: called for each assured entry that was very late.
+    init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool, onLateWrite: @escaping @Sendable () -> Void = {})
+    {
         self.isBacklogged = isBacklogged
+        self.onLateWrite = onLateWrite
         controller = WindowController(maxBytes: maxBytes)
         room = FairSemaphore(
             sharedLimit: controller.bytes, assuredAmount: Self.assuredBytes,
@@ -125,7 +130,10 @@ final class SharedWindow: @unchecked Sendable {
     private func pauseIfOthersSuffer(after slot: Slot, _ now: NIODeadline) {
         let latency = now - slot.grantedAt
         guard controller.isVeryLate(latency) else { return }
-        if slot.permit.isAssured { return lastLate = (slot.permit.flow, now) }
+        if slot.permit.isAssured {
+            lastLate = (slot.permit.flow, now)
+            return onLateWrite()
+        }
         guard let lastLate, lastLate.flow != slot.permit.flow, lastLate.at + Self.maxPause > slot.grantedAt else {
             return
         }

@@ -14,6 +14,9 @@ import NIOCore
 package final class RangeThread: @unchecked Sendable {
     private enum Signal { case jobAdded, stop }
 
+    /// While writes are late, the thread pauses for at most as long as it works.
+    private static let shareOfPauses = 0.25
+
     private let lock = NIOLock()
     /// The event loops limit their number. They pass on only a few reads of each flow (LongReads, ConcurrencyReads).
     private let jobs = WeightedQueue<@Sendable (LMDBRecordReader) -> Void>()
@@ -65,6 +68,7 @@ package final class RangeThread: @unchecked Sendable {
                 job(reader)
                 let took = NIODeadline.now() - start
                 lock.withLock { jobs.charge(flow, Int(took.nanoseconds)) }
+                node.status.background.giveWay(after: Instant(start), share: Self.shareOfPauses)
             }
         }
     }
