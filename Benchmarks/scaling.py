@@ -7,6 +7,7 @@ Values have 1 KiB. The disk needs room for three times the largest size.
 """
 
 import argparse
+import os
 import random
 import time
 
@@ -14,9 +15,10 @@ from client import Client
 from compare import number, row
 from scenarios import add_learner, fill
 from servers import Cluster
-from workloads import document, pod
+from workloads import pod
 
-VALUE = document(1024)
+#: Incompressible, so that the database has the size that was asked for.
+VALUE = os.urandom(1024)
 #: Three records fill a page of the database.
 KEYS_PER_GIGABYTE = 730_000
 

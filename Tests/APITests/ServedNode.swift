@@ -43,6 +43,8 @@ final class ServedNode {
         options.dataDirectory = directory + "/data"
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 30
+        // Tests make a database large with repeated letters.
+        options.backend.compression = false
         options.wal.segmentBytes = 1 << 20
         options.replica.tickInterval = .milliseconds(10)
         options.replica.backendInterval = .milliseconds(10)

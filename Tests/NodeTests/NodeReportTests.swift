@@ -239,6 +239,7 @@ import Testing
     @Test func theQuotaCountsTheSizeOfTheDatabase() throws {
         var options = directory.options
         options.machine.quotaBytes = 1 << 20
+        options.backend.compression = false
         try ObservedNode.run(in: directory, options) { observed in
             // Each write is committed before the next, so only the size of the database can reach the quota.
             let errors = try (0..<14).map { number in
@@ -250,7 +251,9 @@ import Testing
     }
 
     @Test func aDefragmentationReturnsWhatACompactionHasFreed() throws {
-        try ObservedNode.run(in: directory) { observed in
+        var options = directory.options
+        options.backend.compression = false
+        try ObservedNode.run(in: directory, options) { observed in
             let node = observed.node
             for _ in 0..<10 { try observed.put("k", String(repeating: "v", count: 100_000)) }
             try observed.ask { node.commitToBackend($0) }

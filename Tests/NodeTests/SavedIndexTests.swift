@@ -125,17 +125,18 @@ import Testing
         #expect(try !loads())
     }
 
-    /// Damages the length of the last record's key.
+    /// Damages the length of the key `Z` in its record.
     private func damageARecord() throws { try damage { $0 + 1 } }
 
-    /// Damages the kind of the page that holds the last record.
+    /// Damages the kind of the page that holds that record.
     private func damageAPage() throws { try damage { $0 - $0 % Int(getpagesize()) + 10 } }
 
     /// Changes a byte as rot would, without a change of the file's time.
     ///
-    /// - Parameter target: gets the position of the last record, and returns that of the byte.
+    /// - Parameter target: gets the position of the record, and returns that of the byte.
     private func damage(_ target: (Int) -> Int) throws {
-        try run(writing: "abZ")
+        // A start reads the last record, and that of the first key. The others put these on another page.
+        try run(writing: "bcZ" + String(repeating: "d", count: 150) + "A")
         let path = directory.path + "/member/db/data.mdb"
         var before = stat()
         #expect(stat(path, &before) == 0)

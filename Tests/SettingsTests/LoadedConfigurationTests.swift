@@ -284,7 +284,7 @@ func failure(
         #expect(try load("[storage]\nquota = 16777216").configuration.storage.quotaBytes == 16 << 20)
         #expect(try load("[storage]\nquota = \"1.5GiB\"").configuration.storage.quotaBytes == 3 << 29)
         #expect(failure("[storage]\nquota = 5").contains("out of range"))
-        #expect(try !load("[storage]\nquota = \"9GiB\"").warnings.isEmpty)
+        #expect(try load("[storage]\nquota = \"9GiB\"").warnings.isEmpty)
     }
 
     @Test func helpAndVersion() throws {

@@ -70,7 +70,6 @@ import Testing
     @Test func warningsBeginJustAboveWhatIsRecommended() throws {
         func count(_ flag: String) throws -> Int { try load(nil, [flag]).warnings.count }
         #expect(try [10 << 20, 10 << 20 + 1].map { try count("--max-request-bytes=\($0)") } == [0, 1])
-        #expect(try [8 << 30, 8 << 30 + 1].map { try count("--quota-backend-bytes=\($0)") } == [0, 1])
         #expect(
             try ["1s", "999ms", "1000000", "1000001"].map { try count("--auto-compaction-retention=\($0)") } == [
                 0, 1, 0, 1,

@@ -172,7 +172,7 @@ import Testing
 }
 
 extension BackendTransaction {
-    fileprivate func put(
+    func put(
         _ bucket: BackendBucket, _ key: [UInt8], _ value: [UInt8], append: Bool = false
     ) throws(BackendError) {
         try key.withUnsafeBufferPointer { key throws(BackendError) in

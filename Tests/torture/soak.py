@@ -78,7 +78,7 @@ class Mix:
     def traffic(self, number):
         with self.member(number).client() as client:
             for each in range(50):
-                client.put(b"/objects/%d" % ((number * 50 + each) % 500), b"x" * 2048)
+                client.put(b"/objects/%d" % ((number * 50 + each) % 500), os.urandom(2048))
                 client.get(b"/objects/%d" % each)
             client.put(b"/owned/object", b'{"owner": "soak"}')
             client.range(b"/objects/", prefix_end(b"/objects/"))

@@ -9,9 +9,10 @@ extension MVCCStore {
     /// compaction. This covers all records after the compaction revision. Of the older records it covers those that
     /// are a key's newest version at `revision`.
     ///
+    /// - Parameter pause: runs without the lock after each chunk of records.
     /// - Throws: `.compacted`, `.futureRevision`, `.corruptRecord`.
     package func hash(
-        revision: Int64, reader: RecordReader
+        revision: Int64, reader: RecordReader, pause: () -> Void = {}
     ) throws(MVCCError) -> (hash: UInt32, compactRevision: Int64, hashRevision: Int64) {
         // In other reads a negative revision means the newest. For etcd's hash it means "before every record".
         if revision < 0 {
@@ -28,6 +29,7 @@ extension MVCCStore {
             // A compaction at exactly this revision keeps everything that the hash needs.
             return finished ? .finished : .more(pinning: read?.compactRevision ?? -1)
         } between: {
+            pause()
             if reader.isCold, let next = read?.next { reader.prefetch(from: next, waits: true) }
         }
         guard let read else { preconditionFailure("a hash that never began") }

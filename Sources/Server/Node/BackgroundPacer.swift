@@ -78,4 +78,13 @@ package final class BackgroundPacer: Sendable {
         pausedNanoseconds.add(pause.wholeNanoseconds, ordering: .relaxed)
         usleep(UInt32(pause.wholeMicroseconds))
     }
+
+    /// A function that gives way for the time since its last call. One thread may use it.
+    package func steps() -> () -> Void {
+        var start = Instant.now
+        return { [self] in
+            giveWay(after: start)
+            start = .now
+        }
+    }
 }

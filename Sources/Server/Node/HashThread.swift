@@ -14,6 +14,7 @@ final class HashThread: Sendable {
     private let fatal: FatalHandler
     private let mailbox: Mailbox<ReplicaInput>
     private let scrubber: Scrubber
+    private let pacer: BackgroundPacer
     private let isHashingHistory = Atomic(false)
     private let thread = Mutex<OwnedThread?>(nil)
 
@@ -24,13 +25,14 @@ final class HashThread: Sendable {
 
     init(
         backend: Backend, store: MVCCStore, fatal: @escaping FatalHandler,
-        mailbox: Mailbox<ReplicaInput>, scrubber: Scrubber
+        mailbox: Mailbox<ReplicaInput>, scrubber: Scrubber, pacer: BackgroundPacer
     ) {
         self.backend = backend
         self.store = store
         self.fatal = fatal
         self.mailbox = mailbox
         self.scrubber = scrubber
+        self.pacer = pacer
         jobs = Mailbox(capacity: 2)
     }
 
@@ -70,7 +72,7 @@ final class HashThread: Sendable {
         defer { isHashingHistory.store(false, ordering: .relaxed) }
         // After another compaction the hash would cover other records than on the other members.
         guard let reader = try? LMDBRecordReader(backend, fatal: fatal),
-            let found = try? store.hash(revision: job.revision, reader: reader),
+            let found = try? store.hash(revision: job.revision, reader: reader, pause: pacer.steps()),
             found.compactRevision == job.compactRevision, store.compactRevision == job.compactRevision
         else { return }
         let result = ReplicaInput.historyHashed(job, hash: found.hash)

@@ -138,7 +138,8 @@ package final class Node: Sendable {
             checkpoints = IndexCheckpoints(
                 opened.savedIndex, store: opened.machine.store, backend: opened.backend, status: status, report: report)
             hashes = HashThread(
-                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox, scrubber: scrubber
+                backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox,
+                scrubber: scrubber, pacer: status.background
             )
             log = LogStatistics(
                 writeDurations: writer.writeDurations, syncDurations: writer.syncDurations,

@@ -4,6 +4,7 @@ Method: raw gRPC against one member, as jetcd and the Rust client use these serv
 """
 
 import json
+import os
 import queue
 import threading
 import time
@@ -228,7 +229,7 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
         full = "etcdserver: mvcc: database space exceeded"
         with pytest.raises(grpc.RpcError) as error:
             for i in range(60):
-                client.put(b"big-%d" % i, bytes(1_000_000))
+                client.put(b"big-%d" % i, os.urandom(1_000_000))
         assert error.value.details() == full
         # The alarm can follow the rejection, and until then a small write still fits.
         eventually(lambda: client.call("Maintenance.Alarm").alarms)

@@ -3,6 +3,7 @@
 Method: raw gRPC against one member with a known name and URLs.
 """
 
+import os
 import re
 import time
 
@@ -118,7 +119,7 @@ def test_quota_raises_the_alarm_by_itself(tmp_path):
             code = None
             for number in range(60):
                 try:
-                    client.put(b"full/%d" % number, b"x" * 1_000_000)
+                    client.put(b"full/%d" % number, os.urandom(1_000_000))
                 except Exception as error:
                     code = error.code().name, error.details()
                     break
@@ -133,7 +134,7 @@ def test_quota_raises_the_alarm_by_itself(tmp_path):
             assert alarms(client, action=DEACTIVATE, memberID=0, alarm=NOSPACE) == [] and alarms(client)
             (raised, _), = alarms(client)
             client.call("Maintenance.Alarm", action=DEACTIVATE, memberID=raised, alarm=NOSPACE)
-            assert client.put(b"again", b"x" * 1_000_000)
+            assert client.put(b"again", os.urandom(1_000_000))
     finally:
         member.stop()
 

@@ -4,6 +4,7 @@ takes the file over and right after, the leader while it sends.
 Method: three real members, and a rate at which a transfer takes about two seconds.
 """
 
+import random
 import re
 import threading
 import time
@@ -20,12 +21,17 @@ from member_state import equal_hashes, metric
 pytestmark = [pytest.mark.timeout(180), pytest.mark.moonraft]
 
 
+def big(number):
+    """Incompressible, because the size of the database decides how long a transfer takes."""
+    return random.Random(number).randbytes(8200)
+
+
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, binary):
     with Cluster(tmp_path_factory.mktemp("cluster"), 3, FLAGS + ["--peers.snapshot-rate", "2MiB"], token="e2e") as made:
         made.start()
         for n in range(400):
-            made.list()[0].client.put(b"big/%d" % n, b"%d" % n * 3000)
+            made.list()[0].client.put(b"big/%d" % n, big(n))
         yield made
 
 
@@ -85,7 +91,7 @@ def caught_up(cluster, member, prefix):
     revision = eventually(write, 60)
     eventually(lambda: member.client.range(b"x", serializable=True).header.revision >= revision, 20)
     assert not list((member.data / "member" / "snap").iterdir())
-    assert member.client.get(b"big/399").value == b"399" * 3000
+    assert member.client.get(b"big/399").value == big(399)
     equal_hashes(cluster)
 
 

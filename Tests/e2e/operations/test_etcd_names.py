@@ -71,7 +71,7 @@ def test_defrag_shrinks_the_database_of_a_stopped_member(named, saved, tool):
     member, _ = saved
     with member.client() as client:
         for _ in range(20):
-            client.put(b"big", bytes(500_000))
+            client.put(b"big", os.urandom(500_000))
         client.delete(b"big")
         client.compact(client.revision(), physical=True)
         hashed = client.call("Maintenance.HashKV")

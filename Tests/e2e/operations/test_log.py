@@ -4,6 +4,7 @@ Conditions and numbers are checked, not whole texts; docs/operating/reading-the-
 """
 
 import json
+import os
 import re
 import time
 
@@ -130,7 +131,7 @@ def test_a_full_quota_and_the_way_out(node):
     with server.client() as client:
         with pytest.raises(grpc.RpcError):
             for _ in range(100):
-                client.put(b"a", b"x" * (1 << 20))
+                client.put(b"a", os.urandom(1 << 20))
         alarm = told(server, "alarm raised")
         assert alarm["alarm"] == "NOSPACE" and alarm["quota"] == "16.0MiB" and alarm["level"] == "error"
         assert float(alarm["db-size-in-use"][:-3]) > 14 and "compact" in alarm["advice"]

@@ -2,6 +2,7 @@
 evaluates the rules of deploy/prometheus with short windows, while the cluster is healthy, changes its leader, loses a
 member, runs full and is cleaned up."""
 
+import os
 import threading
 import time
 
@@ -138,7 +139,7 @@ def test_space_alerts_begin_at_the_quota_and_end_with_the_clean_up(tmp_path, bin
         assert eventually(lambda: prometheus.value("etcd_server_quota_backend_bytes"), 10) == 32 << 20
         with pytest.raises(grpc.RpcError, match="database space exceeded"):
             for number in range(64):
-                client.put(b"big%02d" % number, bytes(1_000_000))
+                client.put(b"big%02d" % number, os.urandom(1_000_000))
         eventually(lambda: prometheus.query(FULL), 5)
         if not IS_ETCD:
             eventually(lambda: {"MoonraftNoSpace", "MoonraftQuotaNearlyUsed"} <= prometheus.alerts(), 5)
@@ -162,7 +163,7 @@ def test_without_a_quota_no_space_alert_stands(tmp_path, binary):
     server.directory.mkdir()
     with Prometheus(tmp_path / "prometheus", [server.start().address]) as prometheus, server.client() as client:
         for number in range(8):
-            client.put(b"big%02d" % number, bytes(1_000_000))
+            client.put(b"big%02d" % number, os.urandom(1_000_000))
             time.sleep(0.5)
         assert prometheus.value("etcd_mvcc_db_total_size_in_bytes") > 1e6
         assert not prometheus.query(FULL)

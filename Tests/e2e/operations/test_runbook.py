@@ -3,6 +3,7 @@
 Method: the commands are taken out of docs/operating/runbook.md and run by a shell against three members.
 """
 
+import os
 import re
 from pathlib import Path
 
@@ -28,12 +29,12 @@ def test_a_full_database_has_a_way_out(tmp_path):
 
         assert re.search(r"5 +500 kB +\d+ MB +\S+ +job/", paste(cluster, tmp_path, commands("The database is full")))
         for member in cluster.list():
-            member.client.put(b"again", b"x" * 100_000)
+            member.client.put(b"again", os.urandom(100_000))
         paste(cluster, tmp_path, commands("The file is larger than its content"))
         for member, size in zip(cluster.list(), before):
             assert file_size(member) < size / 3
             assert member.client.get(b"job/0") and member.client.get(b"again")
-            member.client.put(b"more", b"x" * 100_000)
+            member.client.put(b"more", os.urandom(100_000))
         # What was rebuilt is what the next start finds.
         cluster.list()[1].kill()
         cluster.list()[1].spawn()

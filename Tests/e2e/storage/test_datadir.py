@@ -331,7 +331,7 @@ def test_full_disk_stops_the_process_and_loses_nothing(tmp_path, binary):
             for number in range(200):
                 key = b"d/%d" % number
                 try:
-                    known[key] = client.put(key, b"x" * 500_000, timeout=10).header.revision
+                    known[key] = client.put(key, os.urandom(500_000), timeout=10).header.revision
                 except grpc.RpcError:
                     break
         assert 5 < len(known) < 100

@@ -426,7 +426,7 @@ def test_data_that_does_not_fit(tmp_path):
     new = moonraft(tmp_path / "new", flags=["--quota-backend-bytes", "4000000"]).start()
     with old.client() as client:
         for number in range(20):
-            client.put(b"%d" % number, b"v" * 500_000)
+            client.put(b"%d" % number, os.urandom(500_000))
         done = migrate(new.address, old.address, "--cut-over", check=False)
         assert done.returncode == 1 and "storage.quota" in done.stderr, done
         client.put(b"open", b"")
@@ -434,7 +434,7 @@ def test_data_that_does_not_fit(tmp_path):
     new.flags = list(re.search(r"(--quota-backend-bytes) (\d+)", done.stderr).groups())
     migrate(new.spawn().address, old.address, "--cut-over")
     with new.client() as client:
-        client.put(b"more", b"v" * 500_000)
+        client.put(b"more", os.urandom(500_000))
     new.stop()
     old.stop()
 

@@ -79,7 +79,7 @@ def test_contains_what_was_acknowledged(client, tmp_path):
 
 
 @pytest.mark.moonraft
-def test_a_client_that_stops_reading_loses_its_copy(tmp_path):
+def test_a_client_that_stops_reading_loses_its_snapshot(tmp_path):
     server = Server(tmp_path, flags=["--storage.reader-timeout", "1s"]).start()
     try:
         with server.client(options=[("grpc.http2.lookahead_bytes", 65536), ("grpc.http2.bdp_probe", 0)]) as client:
@@ -95,7 +95,7 @@ def test_a_client_that_stops_reading_loses_its_copy(tmp_path):
 
 @pytest.mark.moonraft
 def test_a_client_that_stops_reading_costs_little_and_harms_nobody(server, client, tmp_path):
-    """Five streams are opened and not read: four hold a copy each, the fifth is rejected; all end with their
+    """Five streams are opened and not read: four hold a snapshot each, the fifth is rejected; all end with their
     clients."""
     fill(client, 150, 60_000, b"slow/")
     before = server.anonymous_bytes()
@@ -112,7 +112,7 @@ def test_a_client_that_stops_reading_costs_little_and_harms_nobody(server, clien
     assert len(calls) == 4
     assert server.anonymous_bytes() - before < 32 << 20
     assert client.put(b"during", b"1").header.revision > 0
-    assert os.listdir(server.data / "member/snap") == [], "the copies have no names"
+    assert os.listdir(server.data / "member/snap") == [], "a snapshot is streamed without a copy"
     for connected, call in calls:
         call.cancel()
         connected.close()

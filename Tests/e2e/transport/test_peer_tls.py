@@ -4,6 +4,7 @@ Method: three members on loopback with certificates of an authority made for the
 member by member, while a client writes all the time. Then one member gets wrong certificates, and right ones again.
 """
 
+import os
 import re
 import shutil
 import socket
@@ -283,7 +284,7 @@ def test_a_new_member_joins_and_gets_its_data_by_tls(secure, authority, tmp_path
     one = secure[0]
     with one.client() as client:
         for number in range(60):
-            client.put(b"big/%d" % number, bytes(1 << 20))
+            client.put(b"big/%d" % number, os.urandom(1 << 20))
         client.compact(client.revision())
         term = client.call("Maintenance.Status").raftTerm
         new = Member(tmp_path, "m4", authority)

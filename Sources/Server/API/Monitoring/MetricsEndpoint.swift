@@ -134,7 +134,7 @@ enum MetricsEndpoint {
             Double(status.scrubbedBytes.load(ordering: .relaxed)))
         out.single(
             "moonraft_background_pause_seconds_total", .counter,
-            "Time for which backups, defragmentations, scrubs and long reads have paused, because writes were slow.",
+            "Time for which backups, defragmentations, scrubs, hashes and long reads have paused, because writes were slow.",
             status.background.pausedTime.inSeconds)
         out.single(
             "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",

@@ -126,7 +126,8 @@ final class MaintenanceService {
                 let start = Instant.now
                 defer { sharedCounters.hashed(in: Instant.now - start) }
                 do {
-                    return try node.store.hash(revision: revision, reader: try node.makeReader())
+                    return try node.store.hash(
+                        revision: revision, reader: try node.makeReader(), pause: node.status.background.steps())
                 } catch let error as MVCCError {
                     throw error
                 } catch {
