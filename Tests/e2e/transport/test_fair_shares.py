@@ -261,9 +261,10 @@ def test_an_index_of_half_the_budget_takes_no_new_keys_until_others_are_compacte
             client.put(b"/long/%02d" % number + MEGABYTE, b"v")
         assert "limits.memory" in failure(client.put, b"/new", b"v")[1]
         client.put(b"/old", b"changed")
-        client.delete(b"/long/", prefix_end(b"/long/"))
-        client.call("Maintenance.Hash", timeout=PATIENCE)  # commits the tombstones, which fill the backlog
-        client.compact(client.put(b"/old", b"again").header.revision, physical=True)
+        client.compact(client.delete(b"/", b"0", timeout=PATIENCE).header.revision, physical=True, timeout=PATIENCE)
+        # The tombstones have filled the backlog, and are still in the index.
+        client.compact(client.put(b"/first", b"v").header.revision, physical=True, timeout=PATIENCE)
+        client.put(b"/first", b"again")
         client.put(b"/new", b"v")
     finally:
         member.stop()

@@ -45,8 +45,19 @@ final class ProposalWindow {
     private func acquire(_ entry: [UInt8], _ call: ServerCall) -> Outcome? {
         switch cost(of: entry, call) {
         case .failure(let status): .failure(status)
+        case .success where isBacklogFull: nil
         case .success(let cost): window.acquire(cost, for: call.flow, now: loop.now).map { .success($0) }
         }
+    }
+
+    /// The tombstones of one large delete can fill the backlog. The replica would then reject everybody's entries, so these wait.
+    private var isBacklogFull: Bool {
+        node.status.pendingBytes.load(ordering: .relaxed) > node.options.replica.maxPendingBytes
+    }
+
+    /// A compaction keeps the tombstones of its own revision. If no key is left, only a new one lets the next compaction pass them.
+    private var isIndexFull: Bool {
+        node.store.indexBytesInUse > options.maxIndexBytes && node.store.currentRevision > node.store.compactRevision
     }
 
     /// Calls `body` when the entry may be proposed, or with an error after the timeout of requests.
@@ -101,7 +112,7 @@ final class ProposalWindow {
             call.noteRejection(for: .work)
             return .failure(status)
         }
-        if node.store.indexBytesInUse > options.maxIndexBytes, node.store.gainsKeys(by: entry) {
+        if isIndexFull, node.store.gainsKeys(by: entry) {
             call.noteRejection(for: .memory)
             return .failure(.indexFull(options.maxIndexBytes))
         }

@@ -196,7 +196,7 @@ extension RPCStatus {
     static func indexFull(_ limit: Int) -> RPCStatus {
         tooCostly(
             "it creates a key, and the key index has reached \(limit) bytes, half of the member's memory (limits.memory); "
-                + "delete keys and compact, or add memory")
+                + "delete keys and compact to a later revision, or add memory")
     }
 
     static func responseBeyondMemory(_ limit: Int) -> RPCStatus {
