@@ -134,7 +134,9 @@ import Testing
         try await withCluster(server, "--quota-backend-bytes=2000000") { _, client in
             try await client.withLock("job", ttl: .seconds(600)) { _ in
                 _ = await expectFailure(.noSpace) {
-                    for _ in 0..<1000 { try await client.put("k", Value(bytes: Data(count: 200_000))) }
+                    // The quota counts compressed bytes.
+                    let noise = Data((0..<200_000).map { _ in UInt8.random(in: 0...255) })
+                    for _ in 0..<1000 { try await client.put("k", Value(bytes: noise)) }
                 }
             }
             #expect(try await client.count(.directory("job")) == 0)

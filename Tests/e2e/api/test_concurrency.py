@@ -253,6 +253,8 @@ def test_a_place_whose_response_is_rejected_is_given_up(server, client, leases):
         for _ in range(60):
             stream = silent.open("/etcdserverpb.KV/Txn")
             silent.data(stream, h2raw.message(read.SerializeToString()), end=True)
+        # Calls that are open at the same time have no order.
+        eventually(lambda: [pair.version for pair in client.range(b"unread/too").kvs] == [60], timeout=30)
         stream = silent.open("/v3lockpb.Lock/Lock")
         request = METHODS["Lock.Lock"].request(name=name, lease=leases[0])
         silent.data(stream, h2raw.message(request.SerializeToString()), end=True)

@@ -138,9 +138,10 @@ def test_a_proxy_with_thousands_of_streams(server, prefix):
         connection.data(renewals, renewal)
         assert connection.pump(5, lambda: connection.data_bytes(renewals))
         reply = len(connection.data_bytes(renewals))
-        for _ in range(100):
-            connection.data(renewals, renewal * 100)
-        assert connection.pump(20, lambda: len(connection.data_bytes(renewals)) == 10_001 * reply)
+        # This client ignores flow control, so it sends less than half of a stream's window at a time.
+        for sent in range(2_001, 10_002, 2_000):
+            connection.data(renewals, renewal * 2_000)
+            assert connection.pump(20, lambda: len(connection.data_bytes(renewals)) == sent * reply)
         connection.send(b"".join(h2raw.frame(h2raw.RST_STREAM, 0, s, b"\0\0\0\x08") for s in streams))
         assert connection.unary("/etcdserverpb.KV/Range", b"\x0a\x01k")["grpc-status"] == "0"
 
