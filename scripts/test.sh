@@ -12,6 +12,9 @@ cd "$(dirname "$0")/.."
 # not invalidate that of a plain `swift build`.
 debug=(--scratch-path .build-debug -debug-info-format none)
 failed=()
+# The end of a long log must name the tests that have failed.
+export TEST_FAILURES="$(mktemp)"
+trap 'head -n 12 "$TEST_FAILURES"; rm -f "$TEST_FAILURES"' EXIT
 
 stage() {
     local name="$1" started=$SECONDS

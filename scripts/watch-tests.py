@@ -5,7 +5,9 @@ The time limits of the test frameworks are not enough. Swift Testing can only ca
 and pytest's timer fires once, so a teardown can hang after it. A runner prints something whenever a test ends, so this
 limit holds for every test.
 
-    scripts/watch-tests.py COMMAND...      TEST_SILENCE_SECONDS changes the limit
+    scripts/watch-tests.py COMMAND...
+
+TEST_SILENCE_SECONDS changes the limit. If TEST_FAILURES names a file, the lines that report failures are added to it.
 """
 import os
 import re
@@ -17,6 +19,15 @@ import sys
 MAX_SILENCE_SECONDS = float(os.environ.get("TEST_SILENCE_SECONDS", 600))
 SWIFT_EVENT = re.compile(r"Test (?!run |case )(.+?) (started\.$|(?:with \d+ test cases? )?(?:passed|failed) after)")
 
+FAILURE = re.compile(r"recorded an issue|Fatal error|Precondition failed|^error: |^FAILED |^ERROR |still running: ")
+COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+
+
+def note_failures(text):
+    if path := os.environ.get("TEST_FAILURES"):
+        with open(path, "a") as file:
+            file.writelines(line[:400] + "\n" for line in COLOUR.sub("", text).splitlines() if FAILURE.search(line))
+
 
 def unfinished(output):
     """The Swift tests that have started more often than they have ended. Suites may use the same name."""
@@ -27,13 +38,12 @@ def unfinished(output):
     return sorted(name for name, count in running.items() if count > 0)
 
 
-def main():
+def run(output):
     # In a process group of its own, so that the servers of a hanging test end with it.
     tests = subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
                              env={**os.environ, "PYTHONUNBUFFERED": "1"})
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: os.killpg(tests.pid, number))
-    output = bytearray()
     silence = 0
     while silence < MAX_SILENCE_SECONDS:
         if not select.select([tests.stdout], [], [], 1)[0]:
@@ -50,8 +60,18 @@ def main():
         sys.stdout.buffer.write(chunk)
         sys.stdout.flush()
     os.killpg(tests.pid, signal.SIGKILL)
-    print("\nno test has ended for %d s" % MAX_SILENCE_SECONDS, *unfinished(output), sep="\n  still running: ")
+    report = "\n  still running: ".join(["\nno test has ended for %d s" % MAX_SILENCE_SECONDS, *unfinished(output)])
+    print(report)
+    output += report.encode()
     return 1
+
+
+def main():
+    output = bytearray()
+    status = run(output)
+    if status != 0:
+        note_failures(output.decode(errors="replace"))
+    return status
 
 
 sys.exit(main())

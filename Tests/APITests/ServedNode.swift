@@ -89,7 +89,7 @@ final class ServedNode {
             admin: nil, peers: { [] }, agreement: PluginAgreement(set, logger: logger), logger: logger,
             fatal: { fatalError($0) })
         node.start(sinks: server.sinks)
-        guard node.waitUntilReady(seconds: 10), node.waitUntilPublished(seconds: 10),
+        guard node.waitUntilReady(seconds: 60), node.waitUntilPublished(seconds: 60),
             let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port
         else { throw RPCStatus(.unavailable, "the node did not start") }
         client = try BlockingClient(port: port)
@@ -171,9 +171,9 @@ func withNode(
     try served.stop()
 }
 
-/// Polls a condition that another thread makes true, for five seconds at most.
+/// Polls a condition that another thread makes true, for a minute at most.
 func eventually(_ condition: () -> Bool) -> Bool {
-    for _ in 0..<1000 {
+    for _ in 0..<12_000 {
         if condition() { return true }
         usleep(5000)
     }

@@ -142,7 +142,11 @@ import Testing
         #expect(stat(path, &before) == 0)
         let sound = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
         let file = try #require(FileHandle(forWritingAtPath: path))
+        func number(at offset: Int) -> Int { Int(sound[offset]) | Int(sound[offset + 1]) << 8 }
         for place in 0..<sound.count - 2 where sound[place] == 0x0A && sound[place + 1...place + 2] == [1, 0x5A] {
+            // LMDB leaves old bytes in the free space of a page, even of a branch. Only the nodes of a leaf count.
+            let page = place - place % Int(getpagesize())
+            guard number(at: page + 10) == 2, place - page >= number(at: page + 14) else { continue }
             try file.seek(toOffset: UInt64(target(place)))
             try file.write(contentsOf: [0x7F] as [UInt8])
         }

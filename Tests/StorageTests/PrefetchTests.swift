@@ -25,6 +25,16 @@ import Testing
         return (reader, !pages.missing.isEmpty)
     }
 
+    /// The system does not report a loaded page.
+    private func eventually(_ condition: () throws -> Bool) rethrows -> Bool {
+        let deadline = Instant.now + .seconds(60)
+        while try !condition() {
+            if Instant.now > deadline { return false }
+            usleep(100)
+        }
+        return true
+    }
+
     private func majorFaults(during body: () throws -> Void) rethrows -> Int {
         var before = rusage()
         var after = rusage()
@@ -39,7 +49,7 @@ import Testing
         let (reader, isEvicted) = try coldReader()
         let wanted = stride(from: 2, through: Self.count, by: 25).map { RevisionKey(main: $0, sub: 0) }
         #expect(reader.prefetch(wanted, .starting) != isEvicted)
-        while !reader.prefetch(wanted, .starting) { usleep(100) }
+        try #require(eventually { reader.prefetch(wanted, .starting) })
         let faults = try majorFaults { () throws in
             for revision in wanted { #expect(try revision.withBytes { try reader.get(.key, key: $0) } != nil) }
         }
@@ -55,7 +65,13 @@ import Testing
             steps += 1
         }
         #expect(steps > 2)
-        #expect(reader.prefetch((2...Self.count + 1).map { RevisionKey(main: $0, sub: 0) }, .starting))
+        // A step waits only for the end of each run of pages. This looks for missing pages, and requests none.
+        func isComplete() throws -> Bool {
+            var pages = try #require(RecordPages(reader.used.0, reader.used.1))
+            for revision in 2...Self.count + 1 { RevisionKey(main: revision, sub: 0).withBytes { pages.find($0) } }
+            return pages.missing.isEmpty
+        }
+        #expect(try eventually(isComplete))
     }
 
     @Test func recordsAreRecentForAWhileUnlessManyOthersFollow() {
