@@ -142,6 +142,19 @@ import Testing
         #expect(try ticksNeeded(pause: .seconds(1)) - ticksNeeded(pause: .milliseconds(100)) == 9)
     }
 
+    @Test func aCompactionGivesWayToLateWritesUnlessItWouldFallBehindThem() throws {
+        let cluster = try withHistory()
+        let replica = try cluster.replica(1)
+        try cluster.propose(Command.compact(revision: 601), by: 1)
+        replica.slowDownCompaction(by: 1_000, now: cluster.now)
+        let steps = replica.statistics.compactionSteps
+        try cluster.pass(ticks: 20)
+        #expect(replica.isCompacting && replica.statistics.compactionSteps == steps)
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        try cluster.pass(ticks: 1)
+        #expect(replica.statistics.compactionSteps == steps + 1)
+    }
+
     @Test func aCompactionGoesOnAfterACrash() throws {
         let cluster = try withHistory()
         try cluster.propose(Command.compact(revision: 601), by: 1)

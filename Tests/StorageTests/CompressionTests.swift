@@ -48,6 +48,21 @@ import Testing
             zip(values, isCompressed).filter(\.1).map(\.0) == [512, 3_000, 100_000, 1_500_000].map(StoredRecords.text))
     }
 
+    /// Watchers that caught up decompressed the values of all other keys too, and so kept an overloaded member overloaded.
+    @Test func aScanDecompressesOnlyTheValuesThatItNeeds() throws {
+        let backend = try open()
+        try backend.append(values: Array(repeating: StoredRecords.text(3_000), count: 3))
+        let reader = try backend.makeReader()
+        try reader.renew()
+        var plain: [String: Bool] = [:]
+        try reader.scan(.key, valuesOf: { $0.elementsEqual("key-3".utf8) }) { _, record in
+            guard let view = try? KeyValueView(record) else { return false }
+            plain[String(decoding: view.key, as: UTF8.self)] = view.value.count == 3_000
+            return true
+        }
+        #expect(plain == ["key-2": false, "key-3": true, "key-4": false])
+    }
+
     @Test func readsScansWalksAndHashesSeeThePlainRecords() throws {
         try open().append(values: values)
         let backend = try open()

@@ -74,6 +74,19 @@ import Testing
         #expect(try eventually(isComplete))
     }
 
+    @Test func aPageThatWasFoundInMemoryIsRememberedForOnePeriod() {
+        let cache = PageCache(memoryBytes: 1 << 20)
+        let pages = ResidentPages()
+        let start = Instant.distantPast + .seconds(1)
+        let remembered = [0, 500, 1_000].map { (milliseconds: Int) in
+            cache.update(now: start + .milliseconds(milliseconds), fileBytes: 0)
+            pages.forget(before: cache.period)
+            defer { pages.insert(7) }
+            return pages.contains(7)
+        }
+        #expect(remembered == [false, true, false])
+    }
+
     @Test func recordsAreRecentForAWhileUnlessManyOthersFollow() {
         let cache = PageCache(memoryBytes: 8 << 20)
         let start = Instant.distantPast + .seconds(1)

@@ -6,8 +6,10 @@ import MoonraftKVCodec
 extension MVCCStore {
     /// Visits committed and pending records with a revision >= `from` in ascending order, until `body` returns
     /// false. The caller must hold the lock.
+    ///
+    /// - Parameter keys: the records of other keys may have any value.
     func scanRecords(
-        from: Revision, _ session: inout ReaderSession,
+        from: Revision, valuesOf keys: (UnsafeRawBufferPointer) -> Bool = { _ in true }, _ session: inout ReaderSession,
         _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
     ) throws(MVCCError) {
         var next = from
@@ -16,7 +18,7 @@ extension MVCCStore {
         if from < records.oldest {
             session.open()
             do throws(MVCCError) {
-                try session.reader.scan(from: from) { revision, isTombstone, record in
+                try session.reader.scan(from: from, valuesOf: keys) { revision, isTombstone, record in
                     goesOn = body(revision, isTombstone, record)
                     next = Revision(main: revision.main, sub: revision.sub &+ 1)
                     return goesOn
@@ -102,7 +104,7 @@ struct HistoryRead {
             }
             next = main &+ 1
         }
-        try store.scanRecords(from: Revision(main: next, sub: 0), &session) {
+        try store.scanRecords(from: Revision(main: next, sub: 0), valuesOf: keys, &session) {
             revision, isTombstone, record in
             if revision.main != main {
                 close()

@@ -14,6 +14,10 @@ package protocol RecordReader: AnyObject {
     /// - Throws: `.corruptRecord` at the first record that is damaged or missing.
     func scan(
         from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
+    /// The same, but only the records of some keys need to have their values. That saves the decompression of the others.
+    func scan(
+        from: Revision, valuesOf keys: (UnsafeRawBufferPointer) -> Bool,
+        _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
     /// Ends the current read transaction.
     func end()
 
@@ -28,8 +32,15 @@ package protocol RecordReader: AnyObject {
     @discardableResult func prefetch(from: Revision, waits: Bool) -> Bool
 }
 
-/// For readers whose records are always in memory.
+/// For readers whose records are always in memory, and plain.
 extension RecordReader {
+    package func scan(
+        from: Revision, valuesOf keys: (UnsafeRawBufferPointer) -> Bool,
+        _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
+    ) throws(MVCCError) {
+        try scan(from: from, body)
+    }
+
     package var isCold: Bool { false }
     package func prefetch(_ revisions: [Revision], waits: Bool) -> Bool { true }
     package func prefetch(from: Revision, waits: Bool) -> Bool { true }

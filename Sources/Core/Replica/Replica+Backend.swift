@@ -31,12 +31,25 @@ extension Replica {
     /// wrong too, because the last entry may have had no effect here.
     var awaitsSnapshot: Bool { installing != nil || isRepairing }
 
+    /// A compaction must delete at least twice as fast as clients write, however late their writes are.
+    private var nextCompactionStep: Instant {
+        backend.entriesSinceCompactionStep >= configuration.compactionBatch / 2
+            ? backend.nextCompactionStep : max(backend.nextCompactionStep, backend.compactionGivesWayUntil)
+    }
+
+    /// Lengthens the pause before the next step of a compaction, because writes are late.
+    ///
+    /// - Parameter factor: of the usual pause.
+    package func slowDownCompaction(by factor: Double, now: Instant) {
+        backend.compactionGivesWayUntil = max(now, backend.nextCompactionStep) + configuration.compactionPause * factor
+    }
+
     var backendWake: Instant {
         var wake = Instant.distantFuture
         // Backend work is paused. Reporting it as due would keep the host awake.
         if awaitsSnapshot { return wake }
         if hasBatchOfDeletions { return backend.isCommitting ? wake : .distantPast }
-        if backend.isCompacting { wake = backend.nextCompactionStep }
+        if backend.isCompacting { wake = nextCompactionStep }
         if !backend.isCommitting, backend.unfrozenEntries > 0 || !backend.commitWaiters.isEmpty {
             wake = min(wake, backend.nextCommit)
         }
@@ -57,8 +70,9 @@ extension Replica {
     /// Continues a compaction and starts a commit when they are due.
     func advanceBackend(_ now: Instant) {
         if awaitsSnapshot { return }
-        if backend.isCompacting, now >= backend.nextCompactionStep, !hasBatchOfDeletions {
+        if backend.isCompacting, now >= nextCompactionStep, !hasBatchOfDeletions {
             statistics.compactionSteps += 1
+            backend.entriesSinceCompactionStep = 0
             if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
                 backend.isCompacting = false
                 if !backend.compactionWaiters.isEmpty { backend.nextCommit = .distantPast }

@@ -78,7 +78,11 @@ package final class APIServer: Sendable {
         let rejections = ConnectionRefusals(logger)
         var configuration = configuration
         configuration.connectionRefused = { rejections.note($0) }
-        configuration.throttled = { throttling.note($0) }
+        configuration.throttled = { [background = node.status.background] in
+            throttling.note($0)
+            // The window sees only the time after a proposal. A request can be late before that too.
+            if $0.resource == .time, !$0.flow.isLarge { background.noteLateWrite() }
+        }
         rpc = try RPCServer(group: group, configuration: configuration) { [options] loop in
             do {
                 let context = LoopContext(

@@ -41,8 +41,11 @@ struct PaceController {
 
     func isIdle(now: Instant) -> Bool { now > lastSync + Self.idleTime }
 
+    /// How many times as long as it has run, work must pause now.
+    func factor(now: Instant) -> Double { isIdle(now: now) ? 0 : factor }
+
     /// The pause after work that has taken this time.
-    func pause(after work: Duration, now: Instant) -> Duration { isIdle(now: now) ? .zero : work * factor }
+    func pause(after work: Duration, now: Instant) -> Duration { work * factor(now: now) }
 }
 
 /// Lets copies, scrubs and other work that no write waits for give way to writes, which need the same disk and processors. Any
@@ -58,6 +61,9 @@ package final class BackgroundPacer: Sendable {
 
     /// The time for which all threads together have paused.
     package var pausedTime: Duration { .nanoseconds(pausedNanoseconds.load(ordering: .relaxed)) }
+
+    /// For work that cannot block: how many times as long as it has run, it should pause.
+    var factor: Double { controller.withLock { $0.factor(now: .now) } }
 
     var isLogIdle: Bool { controller.withLock { $0.isIdle(now: .now) } }
 
@@ -79,12 +85,22 @@ package final class BackgroundPacer: Sendable {
         usleep(UInt32(pause.wholeMicroseconds))
     }
 
-    /// A function that gives way for the time since its last call. One thread may use it.
-    package func steps() -> () -> Void {
-        var start = Instant.now
-        return { [self] in
-            giveWay(after: start)
-            start = .now
+    /// The steps of one job. One thread may use it.
+    package final class Steps {
+        private let pacer: BackgroundPacer
+        private var start = Instant.now
+
+        fileprivate init(_ pacer: BackgroundPacer) { self.pacer = pacer }
+
+        /// Ends a step, and begins the next.
+        package func giveWay() {
+            pacer.giveWay(after: start)
+            begin()
         }
+
+        /// Call it after a wait, which is no work.
+        package func begin() { start = .now }
     }
+
+    package func steps() -> Steps { Steps(self) }
 }

@@ -72,7 +72,7 @@ final class HashThread: Sendable {
         defer { isHashingHistory.store(false, ordering: .relaxed) }
         // After another compaction the hash would cover other records than on the other members.
         guard let reader = try? LMDBRecordReader(backend, fatal: fatal),
-            let found = try? store.hash(revision: job.revision, reader: reader, pause: pacer.steps()),
+            let found = try? store.hash(revision: job.revision, reader: reader, pause: pacer.steps().giveWay),
             found.compactRevision == job.compactRevision, store.compactRevision == job.compactRevision
         else { return }
         let result = ReplicaInput.historyHashed(job, hash: found.hash)

@@ -48,13 +48,21 @@ package final class LMDBRecordReader: RecordReader {
     package func scan(
         from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
     ) throws(MVCCError) {
+        try scan(from: from, valuesOf: { _ in true }, body)
+    }
+
+    package func scan(
+        from: Revision, valuesOf keys: (UnsafeRawBufferPointer) -> Bool,
+        _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
+    ) throws(MVCCError) {
         var position = RevisionKey(from)
         var isSound = true
         var turn = recordsPerTurn
         do throws(BackendError) {
             let start = position
             try start.withBytes { start throws(BackendError) in
-                try reader.scan(.key, from: from.main > 0 ? start : nil, salvaged: salvaged) { key, value in
+                try reader.scan(.key, from: from.main > 0 ? start : nil, valuesOf: keys, salvaged: salvaged) {
+                    key, value in
                     guard let revision = RevisionKey(key) else {
                         isSound = false
                         return false

@@ -117,6 +117,7 @@ final class ReplicaDriver {
         replica.tick(now: now)
         if replica.statistics.compactionSteps == steps { return }
         parts.status.maintenance.indexCompactionStep.observe(Instant.now - start)
+        replica.slowDownCompaction(by: parts.status.background.factor, now: now)
     }
 
     // MARK: Effects

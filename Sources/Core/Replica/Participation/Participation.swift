@@ -36,7 +36,7 @@ struct Participation {
 
     var isWaiting: Bool { peerInfo.isWaiting }
     /// False while another history goes on in place of this one.
-    var mayServe: Bool { rivals.mayServe }
+    @inline(__always) var mayServe: Bool { rivals.mayServe }
     var hasRivals: Bool { !rivals.all.isEmpty }
     var rivalURLs: [String] { rivals.all.flatMap(\.peerURLs) }
 

@@ -60,7 +60,8 @@ struct Rivals {
     /// The rival because of which this member serves nobody. Nil for a relayed concession.
     private(set) var winner: Rival?
 
-    var mayServe: Bool { concession == .none && winner == nil }
+    /// Each turn asks, so it must not copy the winner.
+    @inline(__always) var mayServe: Bool { concession == .none && winner?.id == nil }
 
     /// - Returns: whether the process was not known as a rival.
     mutating func meet(_ rival: Rival) -> Bool {

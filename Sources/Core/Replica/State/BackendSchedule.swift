@@ -20,6 +20,9 @@ struct BackendSchedule {
     /// The compaction that is reported to the operator once its records are deleted.
     var compaction: ActiveCompaction?
     var nextCompactionStep: Instant = .distantPast
+    /// Until then the next step gives way to late writes, unless ``entriesSinceCompactionStep`` shows that it would fall behind them.
+    var compactionGivesWayUntil: Instant = .distantPast
+    var entriesSinceCompactionStep = 0
     /// Waiters for a physical compaction whose records are not all deleted yet.
     var compactionWaiters: [PendingResponse] = []
     /// Waiters that need everything applied so far in the backend.
@@ -32,6 +35,7 @@ struct BackendSchedule {
 
     mutating func applied(bytes: Int) {
         unfrozenEntries += 1
+        entriesSinceCompactionStep &+= 1
         unfrozenBytes += bytes
     }
 

@@ -42,7 +42,8 @@ extension BackendReader {
 
     private func load(_ mode: Prefetch, find: (inout RecordPages) -> Void) -> Bool {
         let (environment, transaction) = used
-        guard let tree = RecordPages(environment, transaction) else { return true }
+        residentPages.forget(before: environment.cache.period)
+        guard let tree = RecordPages(environment, transaction, resident: residentPages) else { return true }
         for round in 0..<Self.maxRounds {
             var pages = tree
             find(&pages)

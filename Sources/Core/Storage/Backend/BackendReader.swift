@@ -32,6 +32,7 @@ package final class BackendReader: @unchecked Sendable {
     private var environment: BackendEnvironment?
     private var transaction: OpaquePointer?
     private let codec = RecordCodec()
+    private(set) lazy var residentPages = ResidentPages()
     /// A scan reads ahead once it has passed this many records.
     private static let recordsBeforeReadahead = 16
     /// True between `renew` and `reset`. Only the reader's thread uses it.
@@ -153,6 +154,7 @@ package final class BackendReader: @unchecked Sendable {
     /// ends.
     ///
     /// - Parameter decompresses: false gives records as they are stored. ``plainLength(of:)`` tells their length.
+    /// - Parameter valuesOf: selects the keys whose values `body` needs. The records of other keys may have any value.
     /// - Parameter salvaged: if it is set, a damaged record of bucket `key` does not end the scan, as long as it is known
     ///   to which key it belongs. This closure gets its revision. `body` gets it with a value that may be wrong, and
     ///   valid only during the call.
@@ -160,7 +162,7 @@ package final class BackendReader: @unchecked Sendable {
     ///   the end of a whole bucket that does not match the summary.
     package func scan(
         _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil, decompresses: Bool = true,
-        salvaged: ((RevisionKey) -> Void)? = nil,
+        valuesOf isWanted: (UnsafeRawBufferPointer) -> Bool = { _ in true }, salvaged: ((RevisionKey) -> Void)? = nil,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) {
         let (environment, transaction) = used
@@ -198,7 +200,11 @@ package final class BackendReader: @unchecked Sendable {
             }
             found.add(BucketTally.weight(bucket, seed: seed, stored: stored))
             if let value = RecordChecksum.verified(stored, bucket, seed: seed) {
-                return body(key, decompresses ? try environment.plain(value, bucket, key, codec) : value)
+                guard decompresses else { return body(key, value) }
+                if bucket == .key, let record = CompressedRecord(value), !isWanted(record.fields.key) {
+                    return body(key, CompressedRecord.message(in: value))
+                }
+                return body(key, try environment.plain(value, bucket, key, codec))
             }
             guard let salvaged, let revision, let record = RecordChecksum.salvage(stored, seed: seed) else {
                 throw environment.damage(bucket, key)

@@ -19,6 +19,7 @@ final class PageCache: Sendable {
         var pressedUntil = Instant.distantPast
         var majorFaults = PageCache.majorFaults
         var exceedsMemory = false
+        var periodEnd = Instant.distantPast
         /// The newest revision and the bytes written, once a second, oldest first.
         var writes: Deque<(time: Instant, revision: Int64, bytes: Int)> = []
         /// What scans have loaded, oldest first.
@@ -43,6 +44,7 @@ final class PageCache: Sendable {
     private let memoryBytes: Int
     private let cold = Atomic(false)
     private let hasMissed = Atomic(false)
+    private let periods = Atomic(0)
     private let writtenBytes = Atomic(0)
     private let state = Mutex(State())
 
@@ -50,6 +52,9 @@ final class PageCache: Sendable {
 
     /// Whether pages may be missing: some were lately, or the file is too large to stay in memory.
     var isCold: Bool { cold.load(ordering: .relaxed) }
+
+    /// A number that grows about once a second.
+    var period: Int { periods.load(ordering: .relaxed) }
 
     /// Whether the file is too large to stay in memory.
     var exceedsMemory: Bool { state.withLock { $0.exceedsMemory } }
@@ -62,6 +67,10 @@ final class PageCache: Sendable {
 
     func update(now: Instant, fileBytes: UInt64) {
         state.withLock { state in
+            if now >= state.periodEnd {
+                state.periodEnd = now + .seconds(1)
+                periods.wrappingAdd(1, ordering: .relaxed)
+            }
             let before = exchange(&state.majorFaults, with: Self.majorFaults)
             let faults = fileBytes > Self.smallFileBytes ? state.majorFaults - before : 0
             if faults >= Self.pressureFaults { state.pressedUntil = now + Self.coldTime }

@@ -4,10 +4,31 @@
 import CMoonraftLMDB
 import MoonraftKVCodec
 
+/// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most questions repeat: all
+/// records share the upper branches, and a write and its watchers need the same previous value.
+final class ResidentPages {
+    private static let capacity = 8_192
+
+    /// Each page has one place, which it takes from any other.
+    private var numbers = [Int](repeating: 0, count: capacity)
+    private var period = 0
+
+    /// Forgets all pages once in each ``PageCache/period``. The system hardly drops a page sooner after it was read. If it does, the
+    /// reader waits for one page fault.
+    func forget(before period: Int) {
+        guard exchange(&self.period, with: period) != period else { return }
+        numbers.withUnsafeMutableBufferPointer { $0.update(repeating: 0) }
+    }
+
+    func contains(_ number: Int) -> Bool { numbers[number % Self.capacity] == number }
+    func insert(_ number: Int) { numbers[number % Self.capacity] = number }
+}
+
 /// The tree of bucket `key` in one read transaction. Its results are only advice, so it gives up at a damaged page.
 struct RecordPages {
     private static let headerBytes = 16
     private static let nodeHeaderBytes = 8
+    private static let maxDepth = 8
     /// The handle of LMDB's database of names.
     private static let mainDatabase: MDB_dbi = 1
 
@@ -19,11 +40,11 @@ struct RecordPages {
     private(set) var missing: [PageCache.Extent] = []
     /// The pages that a walk has passed.
     private(set) var walkedPages = 0
-    /// The last branch page on each level that was found in memory.
-    private var checkedBranches = SIMD8<Int>(repeating: 0)
+    private let resident: ResidentPages
 
     /// Nil for an empty bucket, and for a file whose pages are not those of this system.
-    init?(_ environment: BackendEnvironment, _ transaction: OpaquePointer) {
+    init?(_ environment: BackendEnvironment, _ transaction: OpaquePointer, resident: ResidentPages = ResidentPages()) {
+        self.resident = resident
         var value = MDB_val()
         let code = Array(BackendBucket.key.name.utf8).withUnsafeBytes { name in
             var key = MDB_val(name)
@@ -39,14 +60,14 @@ struct RecordPages {
         map = Int(bitPattern: page) &- page.load(as: Int.self) &* PageCache.pageBytes
         depth = Int(value.bytes.loadUnaligned(fromByteOffset: 6, as: UInt16.self))
         root = value.bytes.loadUnaligned(fromByteOffset: 40, as: Int.self)
-        guard (1..<checkedBranches.scalarCount).contains(depth) else { return nil }
+        guard (1...Self.maxDepth).contains(depth) else { return nil }
     }
 
     /// Looks for the pages of one record.
     mutating func find(_ key: UnsafeRawBufferPointer) {
         var number = root
         for level in 1...depth {
-            guard let page = page(number, level: level), let node = page.node(page.position(of: key)) else {
+            guard let page = page(number), let node = page.node(page.position(of: key)) else {
                 return
             }
             if level == depth { findValue(of: node) } else { number = node.child }
@@ -64,7 +85,7 @@ struct RecordPages {
         -> RevisionKey?
     {
         walkedPages += 1
-        guard let page = page(number, level: level) else {
+        guard let page = page(number) else {
             // The pages below a missing branch are not known, so the walk ends soon.
             if level < depth { walkedPages += maxPages }
             return nil
@@ -90,19 +111,22 @@ struct RecordPages {
         _ = isInMemory(pages.first, count: pages.count)
     }
 
-    private mutating func page(_ number: Int, level: Int) -> Page? {
-        guard number >= 2, checkedBranches[level] == number || isInMemory(number, count: 1) else { return nil }
-        checkedBranches[level] = number
+    private mutating func page(_ number: Int) -> Page? {
+        guard isInMemory(number, count: 1) else { return nil }
         let start = UnsafeRawPointer(bitPattern: map &+ number &* PageCache.pageBytes)
         return Page(bytes: UnsafeRawBufferPointer(start: start, count: PageCache.pageBytes))
     }
 
     private mutating func isInMemory(_ first: Int, count: Int) -> Bool {
         guard first >= 2, first < pageCount, count <= pageCount - first else { return false }
+        if resident.contains(first) { return true }
         let start = map &+ first &* PageCache.pageBytes
         let extent = start..<start + count * PageCache.pageBytes
         if missing.last?.contains(start) == true { return false }
-        if PageCache.holds(extent) { return true }
+        if PageCache.holds(extent) {
+            resident.insert(first)
+            return true
+        }
         if let last = missing.last, last.upperBound == start {
             missing[missing.count - 1] = last.lowerBound..<extent.upperBound
         } else {

@@ -7,8 +7,7 @@ import MoonraftStateMachine
 import NIOCore
 
 /// Gets room in the ``SharedWindow`` for the entries of one event loop, and rejects those that would cost too much. An entry also waits
-/// until the records that it reads are in memory. Confined to
-/// that loop.
+/// until the records that it reads are in memory. Confined to that loop.
 ///
 /// The unit of its costs is the byte. Work counts as the bytes that take as long to replicate.
 final class ProposalWindow {

@@ -127,7 +127,8 @@ final class MaintenanceService {
                 defer { sharedCounters.hashed(in: Instant.now - start) }
                 do {
                     return try node.store.hash(
-                        revision: revision, reader: try node.makeReader(), pause: node.status.background.steps())
+                        revision: revision, reader: try node.makeReader(), pause: node.status.background.steps().giveWay
+                    )
                 } catch let error as MVCCError {
                     throw error
                 } catch {

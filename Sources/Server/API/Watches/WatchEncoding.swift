@@ -81,18 +81,21 @@ struct EventEncodings {
         if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {
             return EventPayload(shared: batch.bytes, ends: batch.events.map(\.field.upperBound))
         }
-        var writer = ByteWriter(capacity: batch.bytes.count + 16)
+        // A previous value is usually about as long as the new one.
+        var writer = ByteWriter(capacity: (variant.withPrevious ? batch.bytes.count * 9 / 4 : batch.bytes.count) + 16)
         var ends: [Int] = []
         for position in events {
             let event = batch.events[position]
             guard variant.wants(event) else { continue }
             let previous = variant.withPrevious ? try previousRecord(of: event, in: batch, context) : nil
             if let previous {
-                writer.nested(11) { inner in
-                    inner.int64(1, event.isDelete ? 1 : 0)
-                    batch.with(event.record) { inner.message(2, $0) }
-                    inner.message(3, previous)
-                }
+                let type: Int64 = event.isDelete ? 1 : 0
+                writer.tag(11, 2)
+                writer.varint(
+                    UInt64(int64FieldSize(type) + dataFieldSize(event.record.count) + dataFieldSize(previous.count)))
+                writer.int64(1, type)
+                batch.with(event.record) { writer.message(2, $0) }
+                writer.message(3, previous)
             } else {
                 batch.with(event.field) { writer.raw($0) }
             }

@@ -58,7 +58,9 @@ final class WatchHub {
 
     /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
-    private static let bytesPerPass = 1 << 20
+    /// With their previous values, the events of a step must fit into a stream that has just become writable. The rest would be
+    /// read again.
+    private static let bytesPerPass = 256 << 10
     /// The previous values of further events of one revision are read one after the other.
     private static let maxLoadedPerRevision = 4 * RecordLoader.maxKeys
     /// A step through history may wait for its events, and for their previous values.

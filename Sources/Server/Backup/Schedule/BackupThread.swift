@@ -275,7 +275,7 @@ package final class BackupThread: Sendable {
         try job.proceed()
         let hash = RunningHash(.sha256)
         var written: UInt64 = 0
-        let giveWay = node.status.background.steps()
+        let steps = node.status.background.steps()
         let size = try BackendStream.copy(backend, purpose: "backup") { chunk, offset throws(DiskError) in
             hash.update(chunk)
             try disk.write(file, at: offset, chunk)
@@ -284,7 +284,7 @@ package final class BackupThread: Sendable {
                 written = offset
             }
             job.noteProgress()
-            giveWay()
+            steps.giveWay()
         }
         try job.proceed()
         try disk.write(file, at: size, hash.digest.bytes)

@@ -28,17 +28,16 @@ package final class BackendCopy {
     private static let purpose = "snapshot for a client"
 
     private let backend: Backend
-    private let pacer: BackgroundPacer
+    private let steps: BackgroundPacer.Steps
     private let release: @Sendable () -> Void
     private let hash = RunningHash(.sha256)
-    private var stepStart = Instant.now
 
     /// - Parameter release: called on another thread at a limit. It must make the consumer return.
     package init(
         of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), release: @escaping @Sendable () -> Void = {}
     ) {
         self.backend = backend
-        self.pacer = pacer
+        steps = pacer.steps()
         self.release = release
     }
 
@@ -79,7 +78,7 @@ package final class BackendCopy {
         return try BackendStream.copy(backend, purpose: Self.purpose) { chunk, offset throws(DiskError) in
             if offset == 0 { byteCount = BackendFile.byteCount(ofCopyBeginningWith: chunk) }
             try pass(chunk, remaining: byteCount - min(byteCount, offset + UInt64(chunk.count)), to: consume)
-            giveWay()
+            steps.giveWay()
         }
     }
 
@@ -91,22 +90,16 @@ package final class BackendCopy {
         defer { reader.reset() }
         let longRead = try backend.beginLongRead(Self.purpose, release: release)
         return try body(reader) { [self] () throws(DiskError) in
-            giveWay()
+            steps.giveWay()
             try longRead.proceed()
         }
     }
 
     private func pass(_ chunk: UnsafeRawBufferPointer, remaining: UInt64, to consume: Consumer) throws(DiskError) {
         hash.update(chunk)
-        giveWay()
+        steps.giveWay()
         try consume(chunk, remaining)
-        // Waiting for the client is no work.
-        stepStart = .now
-    }
-
-    private func giveWay() {
-        pacer.giveWay(after: stepStart)
-        stepStart = .now
+        steps.begin()
     }
 }
 
