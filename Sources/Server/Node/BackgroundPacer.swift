@@ -69,7 +69,7 @@ package final class BackgroundPacer: Sendable {
 
     func noteSync(_ time: Duration, endedAt now: Instant) { controller.withLock { $0.synced(in: time, now: now) } }
 
-    /// Call it when a small write has taken far longer than usual, for whatever reason.
+    /// Call it when a small write has taken much longer than usual, for whatever reason.
     package func noteLateWrite() { controller.withLock { $0.slowDown() } }
 
     /// Blocks for a while if writes are slow. Call it after each step of a few milliseconds, with no lock held.

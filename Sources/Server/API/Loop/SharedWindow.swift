@@ -21,6 +21,9 @@ struct WindowController {
 
     init(maxBytes: Int) { self.maxBytes = max(maxBytes, Self.minBytes) }
 
+    /// Whether an entry with this latency has waited too long behind others.
+    func isLate(_ latency: TimeAmount) -> Bool { latency > base + allowedDelay }
+
     /// Whether an entry with this latency has waited far too long behind others.
     func isVeryLate(_ latency: TimeAmount) -> Bool { latency > base + allowedDelay + allowedDelay }
 
@@ -35,7 +38,7 @@ struct WindowController {
             periodEnd = now + Self.period
         }
         quickest.current = min(quickest.current, latency)
-        if latency <= base + allowedDelay {
+        if !isLate(latency) {
             // A window that is not needed shrinks, so that the next burst does not find it wide open.
             bytes += isFull ? cost / 4 : -cost / 16
         } else if proposedAt >= shrunkAt {
@@ -75,7 +78,7 @@ final class SharedWindow: @unchecked Sendable {
     /// - Parameters:
     ///   - isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that must close
     ///     the window too.
-    ///   - onLateWrite: called for each assured entry that was very late.
+    ///   - onLateWrite: called for each assured entry that was late.
     init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool, onLateWrite: @escaping @Sendable () -> Void = {})
     {
         self.isBacklogged = isBacklogged
@@ -129,11 +132,9 @@ final class SharedWindow: @unchecked Sendable {
     /// follows only after half of its time.
     private func pauseIfOthersSuffer(after slot: Slot, _ now: NIODeadline) {
         let latency = now - slot.grantedAt
+        if slot.permit.isAssured, controller.isLate(latency) { onLateWrite() }
         guard controller.isVeryLate(latency) else { return }
-        if slot.permit.isAssured {
-            lastLate = (slot.permit.flow, now)
-            return onLateWrite()
-        }
+        if slot.permit.isAssured { return lastLate = (slot.permit.flow, now) }
         guard let lastLate, lastLate.flow != slot.permit.flow, lastLate.at + Self.maxPause > slot.grantedAt else {
             return
         }

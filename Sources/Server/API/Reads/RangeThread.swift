@@ -14,8 +14,8 @@ import NIOCore
 package final class RangeThread: @unchecked Sendable {
     private enum Signal { case jobAdded, stop }
 
-    /// While writes are late, the thread pauses for at most as long as it works.
-    private static let shareOfPauses = 0.25
+    /// While writes are late, the thread pauses for at most twice as long as it works.
+    private static let shareOfPauses = 0.5
 
     private let lock = NIOLock()
     /// The event loops limit their number. They pass on only a few reads of each flow (LongReads, ConcurrencyReads).
