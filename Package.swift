@@ -47,6 +47,9 @@ let package = Package(
             path: "Sources/System/CBuild",
             cSettings: [.define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")]),
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
+        .target(
+            name: "CMoonraftCurl", path: "Sources/System/CCurl",
+            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat")]),
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
         .target(
@@ -219,7 +222,8 @@ let package = Package(
         .target(
             name: "MoonraftBackup",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
+                "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftBolt",
+                "MoonraftCryptography", "MoonraftDisk",
                 "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
                 "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
                 "MoonraftWire",

@@ -9,12 +9,12 @@
 #   install-deps.sh PACKAGE...  these packages
 set -euo pipefail
 
-build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libzstd-dev libcrypt-dev libssl-dev g++ git
-    ca-certificates)
+build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libzstd-dev libcrypt-dev libssl-dev
+    libcurl4-openssl-dev libexpat1-dev g++ git ca-certificates)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The two libraries are for rsyslog.
 test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4 protobuf-compiler
-    libprotobuf-dev)
+    libprotobuf-dev age zstd)
 
 packing=(debhelper python3)
 # The images take their authorities, OpenSSL's settings and the time zones from this system.

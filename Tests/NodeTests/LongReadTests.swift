@@ -44,22 +44,22 @@ import Testing
     }
 
     @Test func workThatHangsIsAbandonedAndOnlySoManyThreadsAre() throws {
-        let workers = DirectoryWorkers(timeout: .milliseconds(20))
+        let workers = StoreWorkers(timeout: .milliseconds(20))
         let directory = DispatchSemaphore(value: 0)
         let continued = Noted<Bool>()
-        for _ in 0..<DirectoryWorkers.maxThreads {
-            #expect(throws: DirectoryWorkers.Timeout.self) {
+        for _ in 0..<StoreWorkers.maxThreads {
+            #expect(throws: StoreWorkers.Timeout.self) {
                 try workers.run { job in
                     directory.wait()
                     continued.add((try? job.proceed()) != nil)
                 }
             }
         }
-        let error = #expect(throws: DirectoryWorkers.Timeout.self) { try workers.run { _ in } }
+        let error = #expect(throws: StoreWorkers.Timeout.self) { try workers.run { _ in } }
         #expect(error?.description == "8 earlier attempts still hang in the directory")
 
-        for _ in 0..<DirectoryWorkers.maxThreads { directory.signal() }
-        try waitFor { continued.all.count == DirectoryWorkers.maxThreads }
+        for _ in 0..<StoreWorkers.maxThreads { directory.signal() }
+        try waitFor { continued.all.count == StoreWorkers.maxThreads }
         #expect(!continued.all.contains(true))
         try waitFor { (try? workers.run { _ in 7 }) == 7 }
     }

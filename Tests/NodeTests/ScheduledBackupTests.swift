@@ -20,12 +20,14 @@ import Testing
             peerInfo: node.peerInfo)
     }
 
-    private func thread(_ node: Node, into name: String, shared: SharedBackups = SharedBackups()) -> BackupThread {
+    private func thread(_ node: Node, into name: String, shared: SharedBackups = SharedBackups()) -> Archiver {
         var options = BackupOptions()
-        options.directory = directory.path + "/" + name
+        options.changeInterval = .zero
         options.keep = 2
         let view = self.view(of: node)
-        return BackupThread(options, node: node, shared: shared) { view }
+        return Archiver(
+            options, store: DirectoryStore(location: directory.path + "/" + name), node: node, shared: shared
+        ) { view }
     }
 
     @Test func aBackupHasEveryWriteAndRemovesOnlyWhatIsItsOwn() throws {
@@ -57,9 +59,10 @@ import Testing
             // It tells the others what is in the directory before the backup, and again after it.
             try waitFor { reported.all.count == 2 || thread.statistics.failures > 0 }
 
-            let files = try directory.list("backups")
+            let files = try directory.list("backups").filter { $0 != ChangesName.folder }
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
-            #expect(Set(files) == Set(staying + [name(5, time: made.time, by: own)]))
+            #expect(Set(files) == Set(staying + [made.text]))
+            #expect((made.revision, made.history, made.writer) == (5, own, own) && made.index != nil)
             #expect(reported.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
 
             let path = directory.path + "/backups/" + made.text

@@ -280,10 +280,10 @@ import Testing
             ("2023-01-31 10:30", "2023-01-31T10:30:00"), ("2023-01-31T10:30:05Z", "2023-01-31T10:30:05"),
             ("2023-01-31T10:30:05+01:00", "2023-01-31T09:30:05"),
         ] {
-            #expect(AuditTime.parse(text, now: now) == expected + ".000000Z", "\(text)")
+            #expect(PastTime.parse(text, now: now) == expected + ".000000Z", "\(text)")
         }
         for text in ["", "1", "h", "yesterday", "25:00", "2023-02-30"] {
-            #expect(AuditTime.parse(text, now: now) == nil)
+            #expect(PastTime.parse(text, now: now) == nil)
         }
     }
 

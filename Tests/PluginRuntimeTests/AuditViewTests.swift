@@ -3,6 +3,7 @@
 
 import Foundation
 import MoonraftAuditView
+import MoonraftText
 import Testing
 
 @testable import MoonraftPluginRuntime
@@ -87,8 +88,8 @@ import Testing
             "1s": "01-31T23:59:59", "2m": "01-31T23:58:00", "3h": "01-31T21:00:00", "4d": "01-28T00:00:00",
             "1w1d": "01-24T00:00:00", "10:30:15": "02-01T10:30:15", "1970-01-05 10:30": "01-05T10:30:00",
         ]
-        for (text, time) in times { #expect(AuditTime.parse(text, now: 31 * 86_400) == "1970-\(time).000000Z") }
-        for text in ["", "5", "h", "1h5", "1y"] { #expect(AuditTime.parse(text, now: 0) == nil, "\(text)") }
+        for (text, time) in times { #expect(PastTime.parse(text, now: 31 * 86_400) == "1970-\(time).000000Z") }
+        for text in ["", "5", "h", "1h5", "1y"] { #expect(PastTime.parse(text, now: 0) == nil, "\(text)") }
     }
 
     @Test func everyConditionHoldsAtItsEdge() throws {

@@ -68,7 +68,7 @@ func configurationHarnesses() -> [Harness] {
         },
         Harness("values", texts: ["1h2.5m", "64MiB", "jwt,pub-key=a,sign-method=RS256,ttl=5m"]) { text in
             _ = (try? SettingText.duration(text), try? SettingText.size(text), try? SettingText.integer(text))
-            _ = (try? GoDuration.parse(text), try? TokenOptions(authToken: text), AuditTime.parse(text, now: 1e9))
+            _ = (try? GoDuration.parse(text), try? TokenOptions(authToken: text), PastTime.parse(text, now: 1e9))
         },
     ]
 }

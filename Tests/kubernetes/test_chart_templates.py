@@ -78,6 +78,8 @@ def test_helm_lint_has_no_complaint(values):
     ({"settings": {"cluster": {"force-new-cluster": True}}}, "force-new-cluster"),
     ({"recovery": {"survivor": "other-1"}}, "survivor"),
     ({"restore": {"file": "a.db"}}, "claim"),
+    ({"restore": {"to": "newest"}}, "claim"),
+    ({"backup": {"recipients": ["AGE-SECRET-KEY-1"]}}, "recipients"),
 ], ids=lambda value: value if isinstance(value, str) else "")
 def test_a_wrong_value_is_rejected_by_name(values, named):
     result = helm("template", values=values)
@@ -105,6 +107,18 @@ def test_settings_and_bindings_arrive_with_their_types():
     assert file["clients"]["json-gateway"] is False and "listen" in file["clients"]
     assert repr(file["limits"]["max-txn-ops"]) == "256"
     assert repr(file["plugin"][0]["config"]) == repr(config)
+
+
+def test_members_write_to_a_bucket_without_a_volume_and_only_the_restore_gets_the_secret_key():
+    backup = {"enabled": True, "recipients": ["age1a", "age1b"], "s3": {"url": "s3://b/p", "region": "r", "credentialsSecret": "aws"}}
+    assert configuration(backup=backup)["backup"] == {
+        "folder": "s3://b/p", "s3-region": "r", "recipients": ["age1a", "age1b"], "interval": "1h", "keep": 24, "every-member": False}
+    objects = render(backup=backup, restore={"to": "r12", "identitySecret": "age-key"})
+    members, job = objects["StatefulSet", "moonraft"]["spec"], objects["Job", "moonraft-restore"]["spec"]["template"]["spec"]
+    assert members["replicas"] == 0 and len(members["volumeClaimTemplates"]) == 1
+    assert '"aws"' in json.dumps(members) and "age-key" not in json.dumps(members)
+    assert job["containers"][0]["args"][:4] == ["backup", "restore", "s3://b/p", "--to=r12"]
+    assert [volume["name"] for volume in job["volumes"]] == ["data", "s3", "identity"]
 
 
 def test_the_default_installation_has_tls_and_users():

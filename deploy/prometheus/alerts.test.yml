@@ -448,6 +448,23 @@ tests:
               runbook_url: docs/operating/runbook.md#backups-are-missing
               summary: "The newest backup was made 2h 50m 0s ago."
 
+  - name: The archive stops
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_backup_max_age_seconds{job="moonraft",instance="a:2379"}', values: '62x60'}
+      - {series: 'moonraft_backup_restorable_timestamp_seconds{job="moonraft",instance="a:2379"}', values: '0+60x20 1200x40'}
+    alert_rule_test:
+      - eval_time: 24m
+        alertname: MoonraftArchiveLate
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: MoonraftArchiveLate
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#backups-are-missing
+              summary: "The newest restorable point is 10m 0s old."
+
   - name: A member fails to make backups
     interval: 1m
     input_series:

@@ -1003,6 +1003,57 @@ package nonisolated struct Format_HistorySummary: Sendable {
   fileprivate var _termStarts: Format_TermStarts? = nil
 }
 
+/// Key "times" of bucket "meta".
+package nonisolated struct Format_RevisionTimes: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Three numbers for each row: its first second, its last second and its revision. The first second is relative to the last one
+  /// of the row before, the last second to the first, and the revision to that of the row before.
+  package var differences: [Int64] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The content of one zstd frame in an object of changes: consecutive entries of the log.
+package nonisolated struct Format_ArchivedChanges: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var clusterID: UInt64 = 0
+
+  package var firstIndex: UInt64 = 0
+
+  /// One number for each entry. `data` has their commands, one after the other.
+  package var terms: [UInt64] = []
+
+  package var kinds: [UInt32] = []
+
+  package var lengths: [UInt32] = []
+
+  package var data: Data = Data()
+
+  /// The running hash of the state after the last entry, if it is known.
+  package var runningHash: UInt32 {
+    get {_runningHash ?? 0}
+    set {_runningHash = newValue}
+  }
+  /// Returns true if `runningHash` has been explicitly set.
+  package var hasRunningHash: Bool {self._runningHash != nil}
+  /// Clears the value of `runningHash`. Subsequent reads from it will return its default value.
+  package mutating func clearRunningHash() {self._runningHash = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _runningHash: UInt32? = nil
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "moonraft.format"
@@ -2788,6 +2839,100 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
     if lhs.stateHash != rhs.stateHash {return false}
     if lhs.lastIndex != rhs.lastIndex {return false}
     if lhs.lastTerm != rhs.lastTerm {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_RevisionTimes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RevisionTimes"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}differences\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedSInt64Field(value: &self.differences) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.differences.isEmpty {
+      try visitor.visitPackedSInt64Field(value: self.differences, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_RevisionTimes, rhs: Format_RevisionTimes) -> Bool {
+    if lhs.differences != rhs.differences {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_ArchivedChanges: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ArchivedChanges"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}cluster_id\0\u{3}first_index\0\u{1}terms\0\u{1}kinds\0\u{1}lengths\0\u{1}data\0\u{3}running_hash\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.clusterID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.firstIndex) }()
+      case 3: try { try decoder.decodeRepeatedUInt64Field(value: &self.terms) }()
+      case 4: try { try decoder.decodeRepeatedUInt32Field(value: &self.kinds) }()
+      case 5: try { try decoder.decodeRepeatedUInt32Field(value: &self.lengths) }()
+      case 6: try { try decoder.decodeSingularBytesField(value: &self.data) }()
+      case 7: try { try decoder.decodeSingularFixed32Field(value: &self._runningHash) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.clusterID != 0 {
+      try visitor.visitSingularFixed64Field(value: self.clusterID, fieldNumber: 1)
+    }
+    if self.firstIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.firstIndex, fieldNumber: 2)
+    }
+    if !self.terms.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.terms, fieldNumber: 3)
+    }
+    if !self.kinds.isEmpty {
+      try visitor.visitPackedUInt32Field(value: self.kinds, fieldNumber: 4)
+    }
+    if !self.lengths.isEmpty {
+      try visitor.visitPackedUInt32Field(value: self.lengths, fieldNumber: 5)
+    }
+    if !self.data.isEmpty {
+      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 6)
+    }
+    try { if let v = self._runningHash {
+      try visitor.visitSingularFixed32Field(value: v, fieldNumber: 7)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_ArchivedChanges, rhs: Format_ArchivedChanges) -> Bool {
+    if lhs.clusterID != rhs.clusterID {return false}
+    if lhs.firstIndex != rhs.firstIndex {return false}
+    if lhs.terms != rhs.terms {return false}
+    if lhs.kinds != rhs.kinds {return false}
+    if lhs.lengths != rhs.lengths {return false}
+    if lhs.data != rhs.data {return false}
+    if lhs._runningHash != rhs._runningHash {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -186,11 +186,49 @@ package nonisolated struct Moonraftpb_ConsoleFiguresResponse: @unchecked Sendabl
     set {_uniqueStorage()._calls = newValue}
   }
 
+  /// Absent if this member makes no backups.
+  package var backups: Moonraftpb_ConsoleBackups {
+    get {_storage._backups ?? Moonraftpb_ConsoleBackups()}
+    set {_uniqueStorage()._backups = newValue}
+  }
+  /// Returns true if `backups` has been explicitly set.
+  package var hasBackups: Bool {_storage._backups != nil}
+  /// Clears the value of `backups`. Subsequent reads from it will return its default value.
+  package mutating func clearBackups() {_uniqueStorage()._backups = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Moonraftpb_ConsoleBackups: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The age of the newest point that can be restored. Absent if there is none.
+  package var ageSeconds: Int64 {
+    get {_ageSeconds ?? 0}
+    set {_ageSeconds = newValue}
+  }
+  /// Returns true if `ageSeconds` has been explicitly set.
+  package var hasAgeSeconds: Bool {self._ageSeconds != nil}
+  /// Clears the value of `ageSeconds`. Subsequent reads from it will return its default value.
+  package mutating func clearAgeSeconds() {self._ageSeconds = nil}
+
+  /// Whether that point is older than the settings let one expect.
+  package var late: Bool = false
+
+  /// Whether this member's last attempt has failed.
+  package var failing: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _ageSeconds: Int64? = nil
 }
 
 /// Another member, as this one sees it.
@@ -466,7 +504,7 @@ nonisolated extension Moonraftpb_ConsoleFiguresRequest: SwiftProtobuf.Message, S
 
 nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsoleFiguresResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}db_size\0\u{3}db_size_in_use\0\u{3}db_size_quota\0\u{1}keys\0\u{3}compact_revision\0\u{1}alarms\0\u{1}peers\0\u{1}connections\0\u{3}watch_streams\0\u{1}watchers\0\u{3}slow_watchers\0\u{3}waiting_revisions\0\u{1}milliseconds\0\u{1}calls\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}db_size\0\u{3}db_size_in_use\0\u{3}db_size_quota\0\u{1}keys\0\u{3}compact_revision\0\u{1}alarms\0\u{1}peers\0\u{1}connections\0\u{3}watch_streams\0\u{1}watchers\0\u{3}slow_watchers\0\u{3}waiting_revisions\0\u{1}milliseconds\0\u{1}calls\0\u{1}backups\0")
 
   fileprivate class _StorageClass {
     var _header: Etcdserverpb_ResponseHeader? = nil
@@ -487,6 +525,7 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
     var _waitingRevisions: UInt64 = 0
     var _milliseconds: UInt64 = 0
     var _calls: [Moonraftpb_ConsoleCalls] = []
+    var _backups: Moonraftpb_ConsoleBackups? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -515,6 +554,7 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
       _waitingRevisions = source._waitingRevisions
       _milliseconds = source._milliseconds
       _calls = source._calls
+      _backups = source._backups
     }
   }
 
@@ -551,6 +591,7 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
         case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._waitingRevisions) }()
         case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._milliseconds) }()
         case 18: try { try decoder.decodeRepeatedMessageField(value: &_storage._calls) }()
+        case 19: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         default: break
         }
       }
@@ -617,6 +658,9 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
       if !_storage._calls.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._calls, fieldNumber: 18)
       }
+      try { if let v = _storage._backups {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -644,10 +688,55 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
         if _storage._waitingRevisions != rhs_storage._waitingRevisions {return false}
         if _storage._milliseconds != rhs_storage._milliseconds {return false}
         if _storage._calls != rhs_storage._calls {return false}
+        if _storage._backups != rhs_storage._backups {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ConsoleBackups"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}age_seconds\0\u{1}late\0\u{1}failing\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self._ageSeconds) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.late) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.failing) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._ageSeconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 1)
+    } }()
+    if self.late != false {
+      try visitor.visitSingularBoolField(value: self.late, fieldNumber: 2)
+    }
+    if self.failing != false {
+      try visitor.visitSingularBoolField(value: self.failing, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ConsoleBackups, rhs: Moonraftpb_ConsoleBackups) -> Bool {
+    if lhs._ageSeconds != rhs._ageSeconds {return false}
+    if lhs.late != rhs.late {return false}
+    if lhs.failing != rhs.failing {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -237,6 +237,25 @@ package nonisolated struct Moonraftpb_HistoryRequest: Sendable {
   /// At most this many versions, from 1 to 1,000; 0 means 20.
   package var limit: UInt32 = 0
 
+  /// Seconds since 1970. If it is set, the response has `point` instead of versions.
+  package var time: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The revision that the cluster had at the beginning of a second.
+package nonisolated struct Moonraftpb_PointInTime: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var revision: Int64 = 0
+
+  /// Earlier than the requested time if the cluster no longer knows that exactly.
+  package var time: Int64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -269,11 +288,22 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
 
   package var problems: [Moonraftpb_MemberProblem] = []
 
+  /// Absent if the cluster has no record of the requested time.
+  package var point: Moonraftpb_PointInTime {
+    get {_point ?? Moonraftpb_PointInTime()}
+    set {_point = newValue}
+  }
+  /// Returns true if `point` has been explicitly set.
+  package var hasPoint: Bool {self._point != nil}
+  /// Clears the value of `point`. Subsequent reads from it will return its default value.
+  package mutating func clearPoint() {self._point = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _header: Etcdserverpb_ResponseHeader? = nil
+  fileprivate var _point: Moonraftpb_PointInTime? = nil
 }
 
 package nonisolated struct Moonraftpb_KeyVersion: Sendable {
@@ -1037,7 +1067,7 @@ nonisolated extension Moonraftpb_ScanFinding: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}before\0\u{1}limit\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}before\0\u{1}limit\0\u{1}time\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1048,6 +1078,7 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeSingularBytesField(value: &self.key) }()
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.before) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.limit) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
       default: break
       }
     }
@@ -1063,6 +1094,9 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
     if self.limit != 0 {
       try visitor.visitSingularUInt32Field(value: self.limit, fieldNumber: 3)
     }
+    if self.time != 0 {
+      try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1070,6 +1104,42 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.key != rhs.key {return false}
     if lhs.before != rhs.before {return false}
     if lhs.limit != rhs.limit {return false}
+    if lhs.time != rhs.time {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_PointInTime: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PointInTime"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}time\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 1)
+    }
+    if self.time != 0 {
+      try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_PointInTime, rhs: Moonraftpb_PointInTime) -> Bool {
+    if lhs.revision != rhs.revision {return false}
+    if lhs.time != rhs.time {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1077,7 +1147,7 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1091,6 +1161,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.compactRevision) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.hasAuthors_p) }()
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._point) }()
       default: break
       }
     }
@@ -1119,6 +1190,9 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if !self.problems.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.problems, fieldNumber: 6)
     }
+    try { if let v = self._point {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1129,6 +1203,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.compactRevision != rhs.compactRevision {return false}
     if lhs.hasAuthors_p != rhs.hasAuthors_p {return false}
     if lhs.problems != rhs.problems {return false}
+    if lhs._point != rhs._point {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

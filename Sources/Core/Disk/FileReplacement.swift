@@ -16,7 +16,8 @@ package struct FileReplacement {
 
     private let disk: any Disk
     private let path: String
-    private let file: DiskFile
+    /// The temporary file.
+    package let file: DiskFile
     private var isOpen = true
     /// Bytes written so far.
     package private(set) var size: UInt64 = 0

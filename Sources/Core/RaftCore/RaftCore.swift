@@ -255,7 +255,9 @@ package struct RaftCore: Sendable {
     ///
     /// Keeps up to `maxRetainedEntries` before `index` for members that lag or may become leader. A leader keeps up to
     /// `maxCatchUpEntries` for members that respond. `maxRetainedBytes` limits both.
-    package mutating func compactLog(through index: LogIndex) {
+    ///
+    /// - Parameter wanted: the host still wants the entries from here on. `maxRetainedBytes` limits them too.
+    package mutating func compactLog(through index: LogIndex, keepingFrom wanted: LogIndex? = nil) {
         let limit = min(index, appliedIndex, log.stableIndex)
         func back(_ count: Int) -> LogIndex { limit - min(limit, UInt64(count)) }
         var target = back(configuration.maxRetainedEntries)
@@ -271,6 +273,11 @@ package struct RaftCore: Sendable {
             target = min(target, max(slowestActive, back(configuration.maxCatchUpEntries)))
             // Entries that every member has are no longer needed.
             target = max(target, min(limit, slowest))
+        }
+        if let wanted {
+            // Tiny entries take much more memory than their bytes.
+            let maxWanted = configuration.maxRetainedBytes / (4 * MemoryLayout<Entry>.stride)
+            target = min(target, max(wanted - min(wanted, 1), back(maxWanted)))
         }
         log.compact(
             through: log.index(atLeast: target, keeping: configuration.maxRetainedBytes, before: limit))

@@ -111,7 +111,7 @@ package struct RaftLog: Sendable {
     /// The entries `from ... through`, limited to `maxBytes` of payload but at least one.
     ///
     /// Both ends must be in the log. The array is a copy; the payloads are shared.
-    func entries(from: LogIndex, through: LogIndex, maxBytes: Int = .max) -> [Entry] {
+    package func entries(from: LogIndex, through: LogIndex, maxBytes: Int = .max) -> [Entry] {
         guard from <= through else { return [] }
         precondition(
             from > snapshotIndex && through <= lastIndex,

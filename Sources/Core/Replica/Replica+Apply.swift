@@ -33,8 +33,8 @@ extension Replica {
         if machine.appliedTerm != termBefore || machine.history.isPending != wasPending { announceHistory() }
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
-        // for followers, and Raft knows how many.
-        raft.compactLog(through: last.index)
+        // for followers and for the archive of backups.
+        raft.compactLog(through: last.index, keepingFrom: archivedIndex)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             hasAppliedInTerm = true
             takeOverLeases(now)
@@ -160,8 +160,7 @@ extension Replica {
     /// neither.
     private func applyChange(_ entry: Entry) {
         let logged = LoggedChange(entry)
-        let listed = logged.change == nil ? [] : logged.list?.changes ?? []
-        let result = machine.applyMembership(listed, index: entry.index, term: entry.term)
+        let result = machine.applyMembership(logged.changes, index: entry.index, term: entry.term)
         let isInForce = logged.change != nil && result.error == nil
         let confState = raft.applyConfigChange(isInForce ? logged.change : nil, at: entry.index)
         machine.confState = confState.encoded

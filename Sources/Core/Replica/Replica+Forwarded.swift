@@ -54,7 +54,7 @@ extension Replica {
         let space = findSpace(for: entries, now: now)
         do throws(ProposalError) {
             let admitted = space.admitted(of: entries)
-            if !admitted.isEmpty { _ = try raft.propose(admitted) }
+            if !admitted.isEmpty { _ = try append(admitted) }
             quotaLedger.charge(space.cost, through: raft.lastIndex)
             postpone(space.postponed, of: request)
         } catch {

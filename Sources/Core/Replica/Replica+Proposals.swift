@@ -83,7 +83,7 @@ extension Replica {
     private func proposeHere(_ batch: [QueuedProposal]) -> Bool {
         if batch.isEmpty { return true }
         do throws(ProposalError) {
-            let range = try raft.propose(batch.map(\.proposal.entry))
+            let range = try append(batch.map(\.proposal.entry))
             // Older proposals at these indexes wait for entries that this log has lost. Another member's log may
             // still hold those entries.
             if waiting.entries.lastIndex >= range.lowerBound {
@@ -113,6 +113,17 @@ extension Replica {
             }
             return false
         }
+    }
+
+    /// Appends commands to the leader's log. The first one of each second gets the time (`RevisionTimes`).
+    func append(_ entries: consuming [[UInt8]]) throws(ProposalError) -> Range<LogIndex> {
+        guard let second = wallClockSecond, second != stampedSecond, machine.featureLevel >= .version06,
+            let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
+        else { return try raft.propose(entries) }
+        Command.stamp(&entries[0], second: second)
+        let range = try raft.propose(entries)
+        stampedSecond = second
+        return range
     }
 
     func reject(_ batch: [QueuedProposal], _ error: NodeError) {

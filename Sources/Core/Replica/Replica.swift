@@ -68,6 +68,10 @@ package final class Replica {
     var lastTick: Instant
     /// Whether a tick has passed since the invariants were checked.
     var isCheckDue = false
+    /// The wall clock in seconds since 1970, which the host sets before each turn. Without it entries get no times.
+    package var wallClockSecond: Int64?
+    /// The time of the last entry that this member has given one.
+    var stampedSecond: Int64?
     var leaseClock: LeaseClock
     /// When leases need attention next; `.distantFuture` when nothing is planned.
     var leaseWake = Instant.distantFuture
@@ -100,6 +104,8 @@ package final class Replica {
 
     // Backend.
     var backend: BackendSchedule
+    /// The last entry that the archive of backups has; nil without an archive. The log keeps it and the later ones if it can.
+    var archivedIndex: LogIndex?
     var outgoingSnapshots: OutgoingSnapshots
     var installing: Installation?
     var defragmentation = Defragmentation()
@@ -156,6 +162,7 @@ package final class Replica {
         health = DatabaseHealth(electionTimeout: configuration.electionTimeout)
         hashComparison = HashComparison(configuration, compactRevision: machine.store.compactRevision, now: now)
         lastIndexAtStart = raft.lastIndex
+        archivedIndex = configuration.archivesEntries ? 0 : nil
         self.savedMembership = savedMembership
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
@@ -199,6 +206,9 @@ package final class Replica {
         case .transferLeadership(let target, let waiter):
             transferLeadership(to: target, waiter, now: now)
         case .commitToBackend(let waiter): commitToBackend(waiter)
+        case .appliedLog(let index, let waiter):
+            respond(waiter, awaitsSnapshot || isDamaged ? .rejected(.stopped) : .appliedLog(appliedLog(from: index)))
+        case .archived(let index): archivedIndex = index
         case .defragment(let waiter): defragment(waiter)
         case .received(let message): receive(message, now: now)
         case .receiving(let peer):

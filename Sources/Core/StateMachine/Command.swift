@@ -4,7 +4,8 @@
 //   byte 1   kind (`Command.Kind`)
 //   byte 2   origin (`Command.Origin`)
 //   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that requirements follow, bit 3
-//            that the id of an activation follows, bit 4 that additions follow, the others are 0
+//            that the id of an activation follows, bit 4 that additions follow, bit 5 that a time ends the entry, the
+//            others are 0
 //   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
 //   then     with bit 3: 8 bytes little endian: the activation whose plugins evaluated the request
 //            (Plugins/PluginState.swift); without it, 0
@@ -12,6 +13,7 @@
 //   then     with bit 2: a varint with their length, and the requirements (Requirements/Requirement.swift)
 //   then     with bit 4: a varint with their length, and the additions of plugins (Additions/Additions.swift)
 //   then     the body: one protobuf message, or the bytes of a string
+//   then     with bit 5: 8 bytes little endian: the leader's clock in seconds since 1970 (History/RevisionTimes.swift)
 //
 //   kind      body; messages without a package are those of proto/formats/state.proto
 //   1 to 4    etcdserverpb.PutRequest, DeleteRangeRequest, TxnRequest, CompactionRequest
@@ -54,6 +56,9 @@ package enum Command {
     package static let activationSize = 8
     /// Set in byte 3 when additions precede the body.
     package static let additionsFlag: UInt8 = 16
+    /// Set in byte 3 when a time follows the body.
+    package static let timeFlag: UInt8 = 32
+    package static let timeSize = 8
 
     /// The kinds of commands.
     package enum Kind: UInt8, CaseIterable, Sendable {
@@ -168,9 +173,10 @@ package enum Command {
                 kind: kind, origin: origin, caller: nothing, requirements: nothing, additions: nothing,
                 body: UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
         }
+        let entry = flags & timeFlag == 0 ? entry : UnsafeRawBufferPointer(rebasing: entry.dropLast(timeSize))
         let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
         let start = flags & activationFlag == 0 ? afterTag : afterTag + activationSize
-        let knownFlags = tagFlag | callerFlag | requirementsFlag | activationFlag | additionsFlag
+        let knownFlags = tagFlag | callerFlag | requirementsFlag | activationFlag | additionsFlag | timeFlag
         guard flags & ~knownFlags == 0, entry.count >= start else { throw .unknownCommand }
         let rest = UnsafeRawBufferPointer(rebasing: entry[start...])
         let size = flags & callerFlag == 0 ? 0 : try Caller.size(in: rest)
@@ -277,6 +283,23 @@ package enum Command {
         }
         tagged.bytes[3] |= tagFlag
         return tagged.bytes
+    }
+
+    /// Adds the time to an entry. It is the last change before the entry enters the log.
+    package static func stamp(_ entry: inout [UInt8], second: Int64) {
+        guard entry.count >= headerSize, entry[3] & timeFlag == 0 else { return }
+        entry[3] |= timeFlag
+        withUnsafeBytes(of: second.littleEndian) { entry.append(contentsOf: $0) }
+    }
+
+    /// The time of an entry in seconds since 1970; nil when it has none.
+    package static func second(of entry: [UInt8]) -> Int64? {
+        guard entry.count >= headerSize + timeSize, entry[3] & timeFlag != 0, entry[0] == formatVersion else {
+            return nil
+        }
+        return entry.withUnsafeBytes {
+            Int64(littleEndian: $0.loadUnaligned(fromByteOffset: $0.count - timeSize, as: Int64.self))
+        }
     }
 
     /// The tag of an entry; nil when it has none.

@@ -16,7 +16,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     case version05 = 32
     /// Histories have ids, and the alarm `otherHistory` exists. Scripts see every end of a lease, and have jobs. Logins of
     /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it. Databases
-    /// can have compressed records.
+    /// can have compressed records. Entries can have a time.
     case version06 = 33
 
     package static let oldest = allCases[0]

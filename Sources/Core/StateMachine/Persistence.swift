@@ -122,6 +122,10 @@ extension StateMachine {
             changes.append(meta(StateKey.termStarts, termStarts.encoded))
             persistence.frozenTermStarts = termStarts
         }
+        if times != persistence.frozenTimes {
+            changes.append(meta(StateKey.times, times.encoded))
+            persistence.frozenTimes = times
+        }
         if origin != persistence.frozenOrigin {
             changes.append(meta(StateKey.origin, StateBytes.bigEndian(origin.rawValue)))
             persistence.frozenOrigin = origin

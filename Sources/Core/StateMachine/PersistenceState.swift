@@ -18,5 +18,6 @@ struct PersistenceState {
     var frozenImport: ImportState?
     var frozenHistory = HistoryIdentity()
     var frozenTermStarts = TermStarts()
+    var frozenTimes = RevisionTimes()
     var frozenOrigin: MemberID = 0
 }

@@ -14,6 +14,7 @@
 //   meta             timers                           Additions/TimerState.swift; absent until a timer has run
 //   meta             history                          History/HistoryIdentity.swift; absent in data from before 0.6
 //   meta             termStarts                       History/TermStarts.swift
+//   meta             times                            History/RevisionTimes.swift; absent below feature level 0.6
 //   meta             origin                           8 bytes big endian: the member whose database this one descends from
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
 //                                                     4 the lease clock at the last checkpoint, 5 the owner,
@@ -70,6 +71,7 @@ package enum StateKey {
     package static let importedFrom = "importedFrom"
     package static let history = "history"
     package static let termStarts = "termStarts"
+    package static let times = "times"
     package static let origin = "origin"
 }
 

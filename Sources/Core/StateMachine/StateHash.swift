@@ -48,6 +48,7 @@ extension StateMachine {
         writer.uint64(17, importedFrom)
         writer.data(18, timers.encoded)
         writer.data(19, history.encoded)
+        writer.data(20, times.encoded)
         return Self.fold(writer.bytes)
     }
 

@@ -35,6 +35,7 @@ extension StateMachine {
         forcedMembershipIndex = 0
         history = HistoryIdentity()
         termStarts = TermStarts()
+        times = RevisionTimes()
         origin = 0
         importing = nil
         importedFrom = 0
@@ -75,6 +76,10 @@ extension StateMachine {
                 guard let table = try? TimerTable(value) else { return false }
                 timers = table
                 persistence.frozenTimers = table
+            case StateKey.times:
+                guard let table = try? RevisionTimes(value) else { return false }
+                times = table
+                persistence.frozenTimes = table
             case StateKey.importing:
                 guard let state = ImportState(stored: value) else { return false }
                 importing = state

@@ -50,6 +50,7 @@ package final class StateMachine {
     /// The history that this state belongs to.
     package var history = HistoryIdentity()
     package internal(set) var termStarts = TermStarts()
+    package internal(set) var times = RevisionTimes()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
     /// carries it along, so a copy can be told from an independent witness (Replica/Integrity/HashVerdict.swift).
     package var origin: MemberID = 0
@@ -104,6 +105,7 @@ package final class StateMachine {
         if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
+        if let second = Command.second(of: data) { times.note(second: second, revision: store.currentRevision) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
         let result = data.withUnsafeBytes { entry in

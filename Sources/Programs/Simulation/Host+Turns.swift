@@ -39,6 +39,7 @@ extension Simulation {
         let inputs = process.mailbox
         process.mailbox.removeAll(keepingCapacity: true)
         let time = clock(process)
+        replica.wallClockSecond = (replica.configuration.wallClockOffset + .nanoseconds(time)).wholeSeconds
         for input in inputs { replica.handle(input, now: Instant(nanoseconds: time)) }
         if time >= replica.nextWake.nanoseconds { replica.tick(now: Instant(nanoseconds: time)) }
         var rounds = 0

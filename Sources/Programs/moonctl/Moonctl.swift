@@ -35,7 +35,7 @@ struct Moonctl: AsyncParsableCommand {
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
-            UsageCommand.self, UserCommands.self, VersionCommand.self, WatchCommand.self,
+            UndoCommand.self, UsageCommand.self, UserCommands.self, VersionCommand.self, WatchCommand.self,
         ])
 
     @OptionGroup(title: "Global options") var global: GlobalFlags

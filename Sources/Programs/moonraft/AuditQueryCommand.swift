@@ -5,6 +5,7 @@ import MoonraftAuditView
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftTOML
+import MoonraftText
 
 struct AuditQueryCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "query", abstract: "Find audit records.")
@@ -133,7 +134,7 @@ struct AuditQueryCommand: ParsableCommand {
         query.isRejected = refused
         func time(_ text: String?, _ flag: String) throws -> String? {
             try text.map { text in
-                if let time = AuditTime.parse(text, now: Date().timeIntervalSince1970) { return time }
+                if let time = PastTime.parse(text, now: Date().timeIntervalSince1970) { return time }
                 throw ConfigurationError(
                     message: "\(flag): expected a time such as 1h, 10:30 or 2026-01-31T10:30:00Z, found \"\(text)\"")
             }

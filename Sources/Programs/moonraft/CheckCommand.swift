@@ -31,6 +31,7 @@ struct CheckCommand: ParsableCommand {
                 throw ConfigurationError(
                     message: "\(whose)\(error). On a machine that has the keys of one member only, add --member NAME")
             }
+            try ScheduledBackups.check(loaded.configuration)
             let users = loaded.configuration.auth.usersFile
             if !users.isEmpty { _ = try DeclaredUsers.read(users) }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")

@@ -19,7 +19,7 @@ struct Moonraft: ParsableCommand {
         usage: "moonraft [--config <file>] [--member <name>] [<settings> ...]\nmoonraft <subcommand>",
         subcommands: [
             ServeCommand.self, CheckCommand.self, ConfigCommand.self, PluginCommand.self, AuditCommand.self,
-            SnapshotCommand.self, VersionCommand.self,
+            SnapshotCommand.self, BackupCommand.self, VersionCommand.self,
         ],
         defaultSubcommand: ServeCommand.self)
 

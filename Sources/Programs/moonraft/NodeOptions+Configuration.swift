@@ -4,11 +4,13 @@
 import MoonraftAPI
 import MoonraftBackup
 import MoonraftBase
+import MoonraftCryptography
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftTOML
 import MoonraftText
 import NIOCore
 
@@ -40,6 +42,7 @@ extension NodeOptions {
         replica.backendBatchRecords = settings.storage.backendBatchLimit
         replica.requestTimeout = .seconds(5) + settings.raft.electionTimeout * 2
         replica.compactionBatch = settings.compaction.batchLimit
+        replica.archivesEntries = !settings.backup.directory.isEmpty && settings.backup.changeInterval != .zero
         replica.compactionPause = settings.compaction.sleepInterval
         replica.snapshotCount = UInt64(settings.raft.snapshotCount)
         replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
@@ -96,10 +99,25 @@ extension NodeConfiguration.Cluster {
     }
 }
 
-extension BackupOptions {
+extension ArchiveLocation {
     init(_ settings: NodeConfiguration) {
         self.init()
-        directory = settings.backup.directory
+        text = settings.backup.directory
+        s3Endpoint = settings.backup.s3Endpoint
+        s3Region = settings.backup.s3Region
+    }
+}
+
+extension BackupOptions {
+    init(_ settings: NodeConfiguration) throws {
+        self.init()
+        do {
+            recipients = try settings.backup.recipients.map(AgeRecipient.init)
+        } catch {
+            throw ConfigurationError(message: "backup.recipients: \(error)")
+        }
+        changeInterval = settings.backup.changeInterval
+        retentionSeconds = settings.backup.retention.wholeSeconds
         intervalSeconds = settings.backup.interval.wholeSeconds
         keep = settings.backup.keep
         everyMember = settings.backup.everyMember

@@ -95,7 +95,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
             member: node.memberID, leader: MemberID(node.status.leader.load(ordering: .relaxed)),
             voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
             reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)),
-            peerInfo: peerInfo.withLock { $0 }, reported: backups.news)
+            peerInfo: peerInfo.withLock { $0 }, reported: backups.news, archived: backups.archived)
     }
 
     private var current: PeerTransport? { transport.withLock { $0 } }
@@ -169,7 +169,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement.reported(by: peer.memberID, name: peer.shownName, peer.plugins)
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
-        backups.received(peer.backups, from: peer.memberID, at: Int64(time(nil)))
+        backups.received(peer.backups, from: peer.memberID, at: secondsSince1970())
     }
 
     func note(_ level: PeerNoteLevel, _ text: String) {

@@ -79,8 +79,9 @@ final class RunningNode {
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
-        let backups = ScheduledBackups(settings, node, peers)
+        let backups = try ScheduledBackups(settings, node, peers)
         self.backups = backups
+        if let backups { serving.backupState = { backups.consoleState } }
         serving.otherMetrics = { [tls, peerTLS] out in
             backups?.writeMetrics(to: &out)
             TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
@@ -258,8 +259,8 @@ final class RunningNode {
     ///
     /// - Returns: what the data directory holds; nil if it is damaged.
     func stop() throws -> HistorySummary? {
-        backups?.stop()
         try server.drain()
+        backups?.stop()
         tls?.stop()
         let history = node.stop()
         survey = nil

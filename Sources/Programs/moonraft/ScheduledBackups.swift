@@ -1,33 +1,80 @@
-// Backups on a schedule, with their metrics.
+// The archive of backups, with its metrics.
 
+import FoundationEssentials
 import MoonraftBackup
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftSettings
+import MoonraftTOML
+import MoonraftWire
 
 /// The backups of this member. Nil without `backup.folder`.
 struct ScheduledBackups: Sendable {
-    private let thread: BackupThread
+    /// The newest restorable point may be this much older than two intervals before it counts as late.
+    private static let graceSeconds: Int64 = 60
 
-    init?(_ settings: NodeConfiguration, _ node: Node, _ peers: PeerWiring) {
-        let options = BackupOptions(settings)
-        if options.directory.isEmpty { return nil }
-        thread = BackupThread(options, node: node, shared: peers.backups) { peers.backupView }
+    private let archiver: Archiver
+
+    init?(_ settings: NodeConfiguration, _ node: Node, _ peers: PeerWiring) throws {
+        guard let (options, store) = try Self.check(settings) else { return nil }
+        archiver = Archiver(options, store: store, node: node, shared: peers.backups) { peers.backupView }
     }
 
-    func start() { thread.start() }
+    /// Checks the settings, without using the store.
+    @discardableResult
+    static func check(_ settings: NodeConfiguration) throws -> (options: BackupOptions, store: any ObjectStore)? {
+        let options = try BackupOptions(settings)
+        if settings.backup.directory.isEmpty { return nil }
+        do {
+            return (options, try ArchiveLocation(settings).open(environment: ProcessInfo.processInfo.environment))
+        } catch {
+            throw ConfigurationError(message: "backup.folder: \(error)")
+        }
+    }
 
-    func stop() { thread.stop() }
+    /// The age of the newest restorable point beyond which something is wrong, in seconds.
+    private var maxAge: Int64 {
+        let options = archiver.options
+        let interval = options.changeInterval == .zero ? options.intervalSeconds : options.changeInterval.wholeSeconds
+        return 2 * interval + Self.graceSeconds
+    }
+
+    var consoleState: Moonraftpb_ConsoleBackups {
+        let statistics = archiver.statistics
+        return .with {
+            $0.failing = statistics.isFailing
+            guard statistics.restorableTime > 0 else { return }
+            $0.ageSeconds = max(0, secondsSince1970() - statistics.restorableTime)
+            $0.late = $0.ageSeconds > maxAge
+        }
+    }
+
+    func start() { archiver.start() }
+
+    func stop() { archiver.stop() }
 
     func writeMetrics(to out: inout Exposition) {
-        let now = thread.statistics
+        let now = archiver.statistics
         out.single(
-            "moonraft_backup_interval_seconds", .gauge, "Time between two scheduled backups (backup.interval).",
-            Double(thread.options.intervalSeconds))
+            "moonraft_backup_interval_seconds", .gauge, "Time between two base backups (backup.interval).",
+            Double(archiver.options.intervalSeconds))
         out.single(
             "moonraft_backup_last_success_timestamp_seconds", .gauge,
-            "When the newest backup in this member's directory was made; 0 if there is none.", Double(now.lastTime))
+            "When the newest base backup in this member's archive was made; 0 if there is none.", Double(now.lastTime))
+        out.single(
+            "moonraft_backup_restorable_timestamp_seconds", .gauge,
+            "Every write before this time can be restored from the archive; 0 if none can.", Double(now.restorableTime))
+        out.single(
+            "moonraft_backup_max_age_seconds", .gauge,
+            "The age of the newest restorable point beyond which the archive is late.", Double(maxAge))
+        out.single(
+            "moonraft_backup_failing", .gauge, "1 if this member's last attempt to write the archive has failed.",
+            now.isFailing ? 1 : 0)
+        out.single(
+            "moonraft_backup_change_bytes_total", .counter,
+            "Compressed bytes of changes that this member has archived.",
+            Double(now.changeBytes))
         out.single(
             "moonraft_backup_last_size_bytes", .gauge, "Size of the last backup that this member made.",
             Double(now.lastBytes))
@@ -35,8 +82,10 @@ struct ScheduledBackups: Sendable {
             "moonraft_backup_last_duration_seconds", .gauge,
             "Time that this member needed to write and check its last backup.", now.lastDuration.inSeconds)
         out.single(
-            "moonraft_backup_successes_total", .counter, "Backups that this member has made.", Double(now.successes))
+            "moonraft_backup_successes_total", .counter, "Base backups that this member has made.",
+            Double(now.successes))
         out.single(
-            "moonraft_backup_failures_total", .counter, "Backups that failed on this member.", Double(now.failures))
+            "moonraft_backup_failures_total", .counter,
+            "Base backups and uploads of changes that failed on this member.", Double(now.failures))
     }
 }

@@ -5,6 +5,7 @@ import ArgumentParser
 import MoonraftBackup
 import MoonraftBase
 import MoonraftBolt
+import MoonraftCryptography
 import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
@@ -65,11 +66,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
         abstract: "Create the data directory for a new cluster from a backup.",
         usage: "moonraft snapshot restore [<options>] <file> [<settings> ...]")
 
-    @Option(help: ArgumentHelp("Increase the revision by exactly this amount; 0 keeps it.", valueName: "amount"))
-    var bumpRevision: UInt64?
-
-    @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
-    var markCompacted: Bool?
+    @OptionGroup var revisions: RevisionOptions
 
     @Flag(inversion: .prefixedNo, help: "Do not check the checksum, which a copied database file lacks.")
     var skipHashCheck = false
@@ -87,26 +84,44 @@ struct SnapshotRestoreCommand: ParsableCommand {
         guard let path = flags.operands.first, flags.operands.count == 1 else {
             throw ConfigurationError(message: "snapshot restore requires exactly one argument")
         }
+        try revisions.check(settings)
+        try revisions.restore(path, shownAs: path, skipsDigest: skipHashCheck, settings)
+    }
+}
+
+/// The options of a restore that decide about the revision, and the restore itself.
+struct RevisionOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Increase the revision by exactly this amount; 0 keeps it.", valueName: "amount"))
+    var bumpRevision: UInt64?
+
+    @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
+    var markCompacted: Bool?
+
+    func check(_ settings: NodeConfiguration) throws {
         if let first = settings.cluster.candidates.first, first.name != settings.member.name {
             // Each restored member would be a cluster of its own.
             throw ConfigurationError(
                 message: "with cluster.size, restore only \(first.name); the other members start empty and join it")
         }
-        let bump = bumpRevision
-        guard markCompacted ?? (bump != 0) == (bump != 0) else {
+        guard markCompacted ?? (bumpRevision != 0) == (bumpRevision != 0) else {
             // With only one of the two, a watcher could miss events without an error.
             throw ConfigurationError(message: "--mark-compacted required if --bump-revision > 0")
         }
+    }
+
+    /// Makes the data directory, and prints the result.
+    func restore(_ path: String, shownAs source: String, skipsDigest: Bool, _ settings: NodeConfiguration) throws {
+        let bump = bumpRevision
         let options = NodeOptions(settings)
         var restore = SnapshotRestore(path, options)
         restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
-        restore.skipsDigest = skipHashCheck
+        restore.skipsDigest = skipsDigest
         restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
         let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(
             """
-            restored \(path) to \(options.dataDirectory)
+            restored \(source) to \(options.dataDirectory)
             member   \(outcome.memberID) \(options.name)
             cluster  \(outcome.clusterID.hexadecimal), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
@@ -157,6 +172,9 @@ struct SnapshotSaveCommand: ParsableCommand {
     @Option(help: "The format of the file: moonraft or etcd.", completion: .list(["moonraft", "etcd"]))
     var format = BackendCopyFormat.moonraft
 
+    @Option(help: ArgumentHelp("Encrypt the file for this public key of age. Can be repeated.", valueName: "key"))
+    var recipient: [String] = []
+
     @OptionGroup var file: ConfigurationOptions
 
     @Argument(parsing: .allUnrecognized, help: .settings(after: "The file to write."), completion: .settings)
@@ -168,7 +186,8 @@ struct SnapshotSaveCommand: ParsableCommand {
         guard let path = flags.operands.first, flags.operands.count == 1 else {
             throw ConfigurationError(message: "snapshot save expects one argument")
         }
-        let outcome = try SnapshotSave.run(NodeOptions(loaded.configuration), to: path, format: format)
+        let outcome = try SnapshotSave.run(
+            NodeOptions(loaded.configuration), to: path, format: format, for: recipient.map(AgeRecipient.init))
         print("Snapshot saved at \(path)")
         let quota = loaded.configuration.storage.quotaBytes.map(Int64.init)
         if format == .etcd, let text = quotaWarning(forExportOf: outcome.byteCount, quotaBytes: quota) {

@@ -3,6 +3,7 @@
 import MoonraftMetrics
 import MoonraftPeering
 import MoonraftSettings
+import MoonraftWire
 import NIOCore
 
 /// Limits and options of the API. Names in brackets are the settings that replace a value in a running server; their
@@ -29,6 +30,8 @@ package struct APIOptions: Sendable {
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = NodeConfiguration().limits.eventBusQueue
     package var eventQueueBytes = 64 << 20
+    /// The state of this member's backups, for the console; nil if it makes none.
+    package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups)?
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = NodeConfiguration().limits.maxResponseBytes
     /// Longest response that cannot be sent in parts. This limit and the next five follow from `limits.memory`.

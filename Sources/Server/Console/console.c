@@ -87,6 +87,9 @@ static const unsigned char replace_js[] = {
 static const unsigned char scan_js[] = {
 #embed "pages/scan.js"
 };
+static const unsigned char undo_js[] = {
+#embed "pages/undo.js"
+};
 static const unsigned char usage_js[] = {
 #embed "pages/usage.js"
 };
@@ -134,6 +137,7 @@ static const struct moonraft_console_file files[] = {
     PAGE("protobuf.js", "text/javascript", protobuf_js),
     PAGE("replace.js", "text/javascript", replace_js),
     PAGE("scan.js", "text/javascript", scan_js),
+    PAGE("undo.js", "text/javascript", undo_js),
     PAGE("usage.js", "text/javascript", usage_js),
     PAGE("users.js", "text/javascript", users_js),
     PAGE("value.js", "text/javascript", value_js),

@@ -181,11 +181,16 @@ extension Damage {
 }
 
 /// Reads the state buckets at start or from an installed snapshot.
-struct BackendStateReader: StateReader, Sendable {
+package struct BackendStateReader: StateReader, Sendable {
     let reader: BackendReader
     let fatal: FatalHandler
 
-    func forEach(
+    package init(reader: BackendReader, fatal: @escaping FatalHandler) {
+        self.reader = reader
+        self.fatal = fatal
+    }
+
+    package func forEach(
         in bucket: StateBucket, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Void
     ) {
         do throws(BackendError) {

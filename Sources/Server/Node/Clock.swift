@@ -17,3 +17,10 @@ package func timeSince1970() -> Duration {
     clock_gettime(CLOCK_REALTIME, &time)
     return Duration(time)
 }
+
+/// The same in whole seconds.
+package func secondsSince1970() -> Int64 {
+    var time = timespec()
+    clock_gettime(CLOCK_REALTIME, &time)
+    return Int64(time.tv_sec)
+}

@@ -416,6 +416,14 @@ package final class Node: Sendable {
         mailbox.offer(.commitToBackend(waiter))
     }
 
+    /// The applied entries from an index on, as far as the log has them in memory.
+    package func appliedLog(from index: LogIndex, _ waiter: any ResponseWaiter) -> Bool {
+        mailbox.offer(.appliedLog(from: index, waiter))
+    }
+
+    /// Lets the log drop the entries that the archive of backups has.
+    package func noteArchived(_ index: LogIndex) { _ = mailbox.offer(.archived(index), wakes: false) }
+
     /// Returns the free pages of the backend's file to the file system.
     package func defragment(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.defragment(waiter)) }
 

@@ -113,6 +113,8 @@ import Synchronization
     package let plugins = Mutex(PluginState())
     /// The timers and jobs of plugins, just as new.
     package let timers = Mutex(TimerTable())
+    /// When the revisions were written, just as new.
+    package let times = Mutex(RevisionTimes())
     package let reservations = KeyReservations()
     /// Takes the expired leases whose keys scripts must see, in the turn that has found them. It must not block.
     package let expiryHandler = Mutex<(@Sendable ([ExpiredLease]) -> Void)?>(nil)

@@ -59,6 +59,7 @@ final class ReplicaDriver {
     private var isAuthOutdated = false
     /// The same for the cluster's plugins.
     private var arePluginsOutdated = false
+    private var publishedTimes: RevisionTimes.Row?
 
     init(replica: Replica, parts: ReplicaParts) {
         self.replica = replica
@@ -77,6 +78,7 @@ final class ReplicaDriver {
     /// The first turn.
     func begin() {
         publishAlarms()
+        publishTimes()
         // The responses of the peers that a sole voter has asked come first. They may forbid its election.
         let now = handleInputs()
         // No other member can lead, so there is no election timeout to wait for.
@@ -98,6 +100,7 @@ final class ReplicaDriver {
     private func handleInputs() -> Instant {
         parts.mailbox.takeAll(into: &inputs)
         let now = Instant.now
+        replica.wallClockSecond = secondsSince1970()
         let proposedBefore = replica.statistics.proposedBytes
         for input in inputs {
             replica.handle(input, now: now)
@@ -174,6 +177,7 @@ final class ReplicaDriver {
         // treat the snapshot's events as already seen.
         if let revision = effects.restoredRevision { restored(revision) }
         for applied in effects.applied { publish(applied) }
+        if replica.machine.times.newestRow != publishedTimes { publishTimes() }
         if isAuthOutdated { publishAuth() }
         if arePluginsOutdated { publishPlugins() }
         // A member that has not received the membership yet keeps the peers it was started with.
@@ -375,6 +379,11 @@ final class ReplicaDriver {
     }
 
     private func publishTimers() { parts.status.timers.withLock { $0 = replica.machine.timers } }
+
+    private func publishTimes() {
+        publishedTimes = replica.machine.times.newestRow
+        parts.status.times.withLock { $0 = replica.machine.times }
+    }
 
     private func publishAlarms() {
         var bits: UInt8 = 0

@@ -181,13 +181,20 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var quotaRetention = Int(QuotaCompaction().retention)
     }
 
-    /// Scheduled backups.
+    /// The archive of backups.
     package struct Backup: Equatable, Sendable {
         /// Empty: this member makes no backups.
         package var directory = ""
         package var interval = Duration.seconds(3600)
         package var keep = 24
         package var everyMember = false
+        /// Zero: the archive has no changes between its base backups.
+        package var changeInterval = Duration.seconds(1)
+        /// Zero: what `keep` and `interval` give.
+        package var retention = Duration.zero
+        package var recipients: [String] = []
+        package var s3Endpoint = ""
+        package var s3Region = ""
     }
 
     package struct Lease: Equatable, Sendable {

@@ -105,20 +105,47 @@ extension Setting {
         .string(
             "backup.folder", \.backup.directory,
             """
-            Directory for backups. Empty disables them. One member makes backups for the cluster, and another takes \
-            over if it is down or fails, so set this on every member. Prefer a directory on another machine that all \
-            members share.
+            Where the archive of backups is: a directory, or "s3://BUCKET/PREFIX". Empty disables backups. One member writes \
+            the archive, and another takes over if it is down or fails, so set this on every member. Prefer a place on \
+            another machine that all members share.
             """),
         .duration(
             "backup.interval", \.backup.interval, in: .seconds(1)...(.seconds(31_536_000)),
             """
-            Time between two backups, which is how much you can lose.
+            Time between two base backups, which are copies of the whole database.
             """),
         .integer(
             "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
             """
-            Backups to keep in the directory. The oldest are deleted once a new one is written and checked. Backups of \
-            other data, such as those from before a restore, always stay.
+            Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is written and \
+            checked, or if the volume is full. Backups of other data, such as those from before a restore, always stay.
+            """),
+        .duration(
+            "backup.retention", \.backup.retention, in: .zero...(.seconds(315_360_000)),
+            """
+            Every second of this time stays restorable, even if that takes more base backups than backup.keep. 0 means \
+            (keep - 1) × interval.
+            """),
+        .duration(
+            "backup.change-interval", \.backup.changeInterval, in: .zero...(.seconds(3_600)),
+            """
+            Time between two uploads of the committed changes, which is how much you can lose. 0 archives only base backups.
+            """),
+        .strings(
+            "backup.recipients", \.backup.recipients,
+            """
+            Public keys of age ("age1…"). The archive is encrypted so that each of their secret keys can read it. Without \
+            any, it is not encrypted.
+            """),
+        .string(
+            "backup.s3-endpoint", \.backup.s3Endpoint,
+            """
+            URL of an S3-compatible server. Empty means AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or else Amazon S3.
+            """),
+        .string(
+            "backup.s3-region", \.backup.s3Region,
+            """
+            Region of the bucket. Empty means AWS_REGION, AWS_DEFAULT_REGION, or else us-east-1.
             """),
         .boolean(
             "backup.every-member", \.backup.everyMember,

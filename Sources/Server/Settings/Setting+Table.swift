@@ -23,7 +23,7 @@ extension Setting {
         Section(name: "raft", summary: "Raft timing and log retention.", settings: raft),
         Section(name: "storage", summary: "The write-ahead log and the backend.", settings: storage),
         Section(name: "compaction", summary: "Compaction of old revisions.", settings: compaction),
-        Section(name: "backup", summary: "Scheduled backups.", settings: backup),
+        Section(name: "backup", summary: "The archive of backups.", settings: backup),
         Section(name: "lease", summary: "Leases.", settings: lease),
         Section(name: "watch", summary: "Watches.", settings: watch),
         Section(

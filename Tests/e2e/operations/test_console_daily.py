@@ -431,6 +431,24 @@ def test_stored_values_that_a_policy_would_reject_are_listed(production, console
         production.ctl("plugin", "rollback")
 
 
+def test_the_delete_of_a_prefix_is_undone_from_its_audit_record(production, console):
+    for name in ("a", "b"):
+        production.ctl("put", "/undone/" + name, name)
+    production.ctl("del", "--prefix", "/undone/")
+    eventually(lambda: production.ctl("audit", "--prefix=/undone/", "--writes").stdout.count(" done ") == 3, 20)
+    console.run("location.hash = '#audit/prefix=/undone/&writes=on'")
+    console.wait_text("Undo…", "#records")
+    console.click("#records a[href^='#operations']")
+    form = "[aria-labelledby=operation-undo-a-prefix] "
+    console.wait_text("moonctl undo /undone/ --to=r", form)
+    console.click(form + "form > .row > button")
+    console.wait_text("create /undone/b", "dialog[open]")
+    production.ctl("put", "/undone/b", "newer")
+    console.click("#confirm-yes")
+    console.wait_text("Undid 1 of 2 keys.", form)
+    assert production.ctl("get", "--prefix", "/undone/", "--print-value-only").stdout.split() == ["a", "newer"]
+
+
 def test_a_user_gets_a_role_with_a_permission_and_loses_it(console, member):
     def submit(form, **fields):
         section = "[aria-labelledby=operation-%s] " % form

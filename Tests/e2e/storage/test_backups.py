@@ -5,26 +5,18 @@ Method: backups every second into a directory, read back with the commands that 
 
 import json
 import os
-import re
 import shutil
 import signal
 import time
-import urllib.request
 
 import pytest
 
 import faultfs
-from backup_files import backups, flags, revision
+from backup_files import backups, flags, metric, revision
 from cluster import Cluster
 from harness import SERVER_BINARY, Server, eventually, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
-
-
-def metric(server, name):
-    page = urllib.request.urlopen(server.url + "/metrics", timeout=5).read().decode()
-    found = re.search(r"^%s (\S+)$" % name, page, re.MULTILINE)
-    return float(found.group(1)) if found else None
 
 
 def lines(server, message):
@@ -83,10 +75,10 @@ def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
     server = start(*flags(directory, 3, "1h"))
     saved = eventually(lambda: backups(directory), 30)[0]
     server.stop()
-    _, cluster, made, revision, history, writer = saved.stem.split("-")
+    _, cluster, made, revision, history, writer, index = saved.stem.split("-")
 
     def unfinished(cluster, writer):
-        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer]) + ".db.part")
+        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer, index]) + ".db.part")
         path.touch()
         return path
     own, foreign = unfinished(cluster, writer), [unfinished(cluster, "1"), unfinished("1", writer)]

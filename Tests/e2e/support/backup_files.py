@@ -1,6 +1,8 @@
 """Scheduled backups and their files."""
 
 import json
+import re
+import urllib.request
 from pathlib import Path
 
 from harness import SERVER_BINARY, run
@@ -16,3 +18,9 @@ def backups(directory):
 
 def revision(file):
     return json.loads(run([SERVER_BINARY, "snapshot", "status", str(file), "-w", "json"]).stdout)["revision"]
+
+
+def metric(server, name):
+    page = urllib.request.urlopen(server.url + "/metrics", timeout=5).read().decode()
+    found = re.search(r"^%s (\S+)$" % name, page, re.MULTILINE)
+    return float(found.group(1)) if found else None

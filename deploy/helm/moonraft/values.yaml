@@ -85,6 +85,17 @@ backup:
   enabled: false
   interval: 1h
   keep: 24
+  # Public keys of age. The archive is encrypted for each of them.
+  recipients: []
+  # With a `url` such as s3://BUCKET/PREFIX, the archive is in a bucket, and the members need no volume for it.
+  s3:
+    url: ""
+    # Empty for Amazon S3.
+    endpoint: ""
+    region: ""
+    # A Secret whose key `credentials` holds a shared credentials file of AWS. It may rotate. Leave it empty if the service
+    # account has a role, as on EKS.
+    credentialsSecret: ""
   # Your claim that all members share, with the access mode ReadWriteMany. If this is empty, each member gets a second
   # volume and keeps its own backups. Kubernetes accepts that only at the installation.
   existingClaim: ""
@@ -95,11 +106,17 @@ backup:
 recovery:
   survivor: ""
 
-# Restores a backup into the volume of the first member. No member runs while `file` is set.
+# Restores a backup into the volume of the first member. No member runs while `file` or `to` is set.
 restore:
   # The claim that holds the backup, and the path of the file in it.
   claim: ""
   file: ""
+  # Instead of `file`: a point of the archive in that claim, or else in backup.s3. It is "newest", a time or a revision.
+  to: ""
+  # The history, if the archive has several.
+  history: ""
+  # A Secret whose key `identity` holds secret keys of age.
+  identitySecret: ""
 
 # More settings, by section and key as in config/moonraft.toml. A change restarts the pods, one at a time. For example:
 #   compaction: {auto-retention: 1h}

@@ -28,6 +28,10 @@ package enum ReplicaInput: Sendable {
     case transferLeadership(to: MemberID, any ResponseWaiter)
     /// Completes once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
     case commitToBackend(any ResponseWaiter)
+    /// The applied entries from this index on, as far as the log still has them.
+    case appliedLog(from: LogIndex, any ResponseWaiter)
+    /// The archive of backups has the entries up to this index.
+    case archived(LogIndex)
     /// Completes once the backend's free pages have been returned to the file system.
     case defragment(any ResponseWaiter)
     /// A message from a peer. The transport has authenticated the sender.

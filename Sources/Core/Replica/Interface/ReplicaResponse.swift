@@ -41,6 +41,7 @@ package enum ReplicaResponse: Sendable {
     case leadershipTransferred
     /// Everything that was applied at the time of the request is in the backend.
     case committedToBackend
+    case appliedLog(AppliedLog)
     /// `failure` is the reason when the file was not rebuilt; nil when it was.
     case defragmented(failure: String?)
 }

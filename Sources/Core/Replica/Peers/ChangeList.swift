@@ -68,6 +68,9 @@ struct LoggedChange {
     /// Nil for the entry that leaves a joint configuration.
     let list: ChangeList?
 
+    /// What the entry changes in the published membership.
+    var changes: [MembershipChange] { change == nil ? [] : list?.changes ?? [] }
+
     init(_ entry: Entry) {
         let decoded = try? ConfigChange(decoding: entry.data)
         let list = decoded.flatMap { ChangeList(decoding: $0.context.dropFirst(EntryTag.size)) }

@@ -156,6 +156,8 @@ extension StateMachine {
     private func finishImport(now: LeaseTime) {
         importedFrom = importing?.source ?? 0
         importing = nil
+        // The imported revisions were not written at the times of their entries.
+        times = RevisionTimes()
         store.seal(false)
         store.forEachLiveKey { key, metadata in
             if metadata.lease != 0 { lessor.attach(key, to: metadata.lease) }

@@ -24,8 +24,10 @@ enum ServerProgram {
     }
 
     /// Runs a command and returns its standard output. It prints its errors itself.
-    static func output(of words: [String], input: Data = Data()) async throws(CommandError) -> Data {
-        let program = try path(["moonraft"], for: "a new set of plugins")
+    static func output(of words: [String], for purpose: String = "a new set of plugins", input: Data = Data())
+        async throws(CommandError) -> Data
+    {
+        let program = try path(["moonraft"], for: purpose)
         // Files, so that neither process waits for the other to empty a pipe.
         guard let source = tmpfile(), let target = tmpfile(), Output.write(Array(input), fileno(source)) else {
             throw CommandError(.error, "cannot write a temporary file: \(String(cString: strerror(errno)))")

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import Moonraft
 import MoonraftBolt
+import MoonraftCryptography
 import MoonraftDisk
 import MoonraftProgress
 import MoonraftWire
@@ -25,12 +26,16 @@ struct SnapshotCommands: AsyncParsableCommand {
                   moonctl snapshot save backup.db --endpoints=10.0.0.1:2379
                   # For etcd and its tools
                   moonctl snapshot save backup.db --format=etcd
+                  # Encrypted, so that only the owner of the secret key can read it
+                  moonctl snapshot save backup.db.age --recipient="$(age-keygen -y key.txt)"
                 """)
         static let argumentCountError: String? = "snapshot save expects one argument"
 
         @Argument(help: "The file to write.", completion: .file()) var filename: RawArgument
         @Option(help: "moonraft, or etcd for etcd and its tools.", completion: .list(["moonraft", "etcd"]))
         var format = Program.isEtcdctl ? "etcd" : "moonraft"
+        @Option(help: ArgumentHelp("Encrypt the file for this public key of age. Can be repeated.", valueName: "key"))
+        var recipient: [String] = []
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
@@ -38,6 +43,8 @@ struct SnapshotCommands: AsyncParsableCommand {
             guard format == "moonraft" || format == "etcd" else {
                 throw .badArguments("--format must be moonraft or etcd, not \(format)")
             }
+            let recipients: [AgeRecipient]
+            do { recipients = try recipient.map(AgeRecipient.init) } catch { throw .badArguments("\(error)") }
             let session = try Session(self, printing: nil)
             let endpoints = session.options.endpoints
             guard endpoints.count == 1 else {
@@ -47,21 +54,24 @@ struct SnapshotCommands: AsyncParsableCommand {
                 )
             }
             // As in etcdctl, there is no time limit by default, because a large backend takes long.
-            let version = try await save(to: path, format: format, session, timeout: global.commandTimeout)
+            let version = try await save(
+                to: path, format: format, for: recipients, session, timeout: global.commandTimeout)
             session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
             if !version.isEmpty { session.line("Server version \(version)") }
         }
     }
 
     /// Saves the backend of the session's member. Returns the server's version.
-    static func save(to path: [UInt8], format: String, _ session: Session, timeout: Duration?)
+    static func save(
+        to path: [UInt8], format: String, for recipients: [AgeRecipient] = [], _ session: Session, timeout: Duration?
+    )
         async throws(CommandError) -> String
     {
         try await session.authenticate()
         var options = ClusterChannel.Options(timeout: timeout)
         options.headers = [("moonraft-snapshot-format", format)]
         options.retries = false
-        var file = try PartFile(path)
+        var file = try PartFile(path, for: recipients)
         do throws(CommandError) {
             let version = try await receive(session, options, &file)
             try file.finish()
@@ -102,9 +112,12 @@ struct SnapshotCommands: AsyncParsableCommand {
 /// An incomplete snapshot, with etcdctl's error messages. Its mode is 0600, because a backup contains every value.
 private struct PartFile {
     private var file: FileReplacement
-    var byteCount: UInt64 { file.size }
+    private var encryptor: AgeEncryptor?
+    /// Before the encryption.
+    private(set) var byteCount: UInt64 = 0
 
-    init(_ path: [UInt8]) throws(CommandError) {
+    init(_ path: [UInt8], for recipients: [AgeRecipient]) throws(CommandError) {
+        encryptor = AgeEncryptor(for: recipients)
         do throws(DiskError) {
             file = try FileReplacement(of: String(decoding: path, as: UTF8.self), suffix: ".part", on: PosixDisk())
         } catch {
@@ -115,7 +128,8 @@ private struct PartFile {
     /// Writes the bytes. Returns the reason if that fails.
     mutating func write(_ bytes: [UInt8]) -> String? {
         do throws(DiskError) {
-            try file.append(bytes)
+            try file.append(encryptor?.update(bytes) ?? bytes)
+            byteCount += UInt64(bytes.count)
             return nil
         } catch {
             return Self.reason(error)
@@ -129,6 +143,7 @@ private struct PartFile {
             throw CommandError(.interrupted, "sha256 checksum not found [bytes: \(byteCount)]")
         }
         do throws(DiskError) {
+            if let last = encryptor.take()?.finish() { try file.append(last) }
             try file.commit(syncing: .fileAndDirectory)
         } catch {
             // A directory that is writable but not readable cannot be synced.

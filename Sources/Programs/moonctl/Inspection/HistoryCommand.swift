@@ -9,7 +9,7 @@ struct HistoryCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "history", abstract: "Lists the versions of a key with their times and authors, newest first.",
         discussion: """
-            A time with ~ is the latest possible one; an exact time and an author need an audit record and an \
+            A time with ~ is the latest possible one, because the cluster has forgotten the second. An author needs an audit record and an \
             administrator. `get --rev` prints a version, and `put --from-revision` restores it.
 
             EXAMPLES:
@@ -54,7 +54,7 @@ extension Moonraftpb_HistoryResponse: Report {
                     version.requestID.isEmpty ? "-" : "\(version.user.isEmpty ? "-" : version.user)@\(version.peer)"
                 if !version.plugin.isEmpty { author += " (plugin \(version.plugin))" }
                 return [
-                    "\(version.revision)", (version.earliest == version.latest ? "" : "~") + time,
+                    "\(version.revision)", (version.earliest / 1000 == version.latest / 1000 ? "" : "~") + time,
                     version.deleted ? "deleted" : "\(version.valueSize) B", author,
                     version.requestID.isEmpty ? "-" : version.requestID,
                 ]

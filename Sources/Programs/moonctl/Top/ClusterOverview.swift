@@ -1,3 +1,4 @@
+import FoundationEssentials
 import MoonraftBase
 import MoonraftWire
 
@@ -37,6 +38,16 @@ struct ClusterOverview: Sendable {
         var memoryBytes: UInt64?
         /// 99 % of the syncs of its log took at most this many seconds.
         var syncSeconds: Double?
+        var areBackupsFailing = false
+    }
+
+    /// The archive of backups, as all members together know it.
+    struct Backups: Sendable, Equatable {
+        /// Of the newest restorable point; nil if there is none.
+        var ageSeconds: Double?
+        var isLate: Bool
+        /// The members whose last attempt has failed.
+        var failing: [String]
     }
 
     /// A kind of call, or a hook of a plugin, on all members together.
@@ -62,6 +73,8 @@ struct ClusterOverview: Sendable {
     /// Calls that were slow enough for the log, per second.
     private(set) var slowCalls = 0.0
     private(set) var alarms: [String] = []
+    /// Nil if no member makes backups.
+    private(set) var backups: Backups?
     /// Whether a member that does not report its state knows a leader.
     private(set) var hasUnknownLeader = false
 
@@ -94,6 +107,16 @@ struct ClusterOverview: Sendable {
         }
         hasUnknownLeader = state.values.contains { $0.knowsLeader == true }
         addWork(Array(state.values))
+        addBackups(responses.compactMap(\.metrics))
+    }
+
+    private mutating func addBackups(_ pages: [MetricsPage]) {
+        guard let maxAge = pages.compactMap({ $0.sum("moonraft_backup_max_age_seconds") }).max() else { return }
+        let newest = pages.compactMap { $0.sum("moonraft_backup_restorable_timestamp_seconds") }.max() ?? 0
+        let age = newest > 0 ? max(0, (Date().timeIntervalSince1970 - newest).rounded(.down)) : nil
+        backups = Backups(
+            ageSeconds: age, isLate: age.map { $0 > maxAge } ?? true,
+            failing: members.filter(\.areBackupsFailing).map(\.name))
     }
 
     private static func member(
@@ -120,6 +143,7 @@ struct ClusterOverview: Sendable {
             member.quotaBytes = metrics.count("etcd_server_quota_backend_bytes") ?? 0
         }
         member.requestsPerSecond = history.rate("grpc_server_msg_received_total")
+        member.areBackupsFailing = metrics.count("moonraft_backup_failing") == 1
         member.connections = metrics.count("moonraft_client_connections")
         member.watchers = metrics.count("etcd_debugging_mvcc_watcher_total")
         member.slowWatchers = metrics.count("etcd_debugging_mvcc_slow_watcher_total")

@@ -30,6 +30,7 @@ struct TopReport: Report {
             (up < members.count ? palette.paint(count, .red) : count) + "   "
                 + (leader.map { "leader \($0.name), term \(overview.term)" } ?? noLeader))
         for alarm in overview.alarms { lines.append(palette.paint("Alarm: \(alarm)", .red)) }
+        if let backups = overview.backups { lines.append(Self.line(backups, palette)) }
         lines.append("")
         lines += Self.grid(
             [
@@ -60,6 +61,14 @@ struct TopReport: Report {
                     .yellow))
         }
         return lines
+    }
+
+    private static func line(_ backups: ClusterOverview.Backups, _ palette: Palette) -> String {
+        let age = backups.ageSeconds.map { "the newest restorable point is \(ProgressMeter.text(.seconds($0))) old" }
+        let failing =
+            backups.failing.isEmpty ? "" : "; they fail on \(backups.failing.joined(separator: ", ")), see its log"
+        let line = "Backups: \(age ?? "nothing can be restored")\(failing)"
+        return backups.isLate || !failing.isEmpty ? palette.paint(line, .red) : line
     }
 
     private struct Cell {
@@ -159,6 +168,13 @@ struct TopReport: Report {
         object.set("raft_term", .unsigned(overview.term))
         object.set("keys", overview.keys.map { .unsigned($0) } ?? .null)
         object.set("alarms", .array(overview.alarms.map { .string($0) }))
+        if let backups = overview.backups {
+            var fields = JSONObject()
+            fields.set("age_seconds", backups.ageSeconds.map { .decimal($0) } ?? .null)
+            fields.ifTrue("late", backups.isLate)
+            fields.set("failing", .array(backups.failing.map { .string($0) }))
+            object.set("backups", .object(fields))
+        }
         object.set("slow_calls_per_second", .decimal(overview.slowCalls))
         object.set("members", .array(overview.members.map(Self.json)))
         object.set("calls", .array(overview.calls.map(Self.json)))

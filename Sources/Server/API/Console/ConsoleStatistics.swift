@@ -63,6 +63,7 @@ struct ConsoleStatistics {
             row.alarm = alarm.type == .noSpace ? .nospace : .corrupt
             return row
         }
+        if let backups = options.backupState?() { statistics.backups = backups }
         let lags = status.followerLag.withLock { $0 }
         statistics.peers = peers().map { peer in
             var row = Moonraftpb_ConsolePeer()

@@ -1,22 +1,28 @@
-// The times and authors of the versions of a key. The store keeps neither.
+// The times and authors of the versions of a key. Their records hold neither.
 
 import FoundationEssentials
 import MoonraftAuditView
 import MoonraftMVCC
 import MoonraftPluginHost
 import MoonraftPluginRuntime
+import MoonraftStateMachine
 import MoonraftText
 import MoonraftWire
 
 extension Moonraftpb_KeyVersion {
-    init(_ version: KeyVersion, _ times: WriteTimes?) {
+    /// - Parameter estimates: for revisions from before the cluster had its table of times.
+    init(_ version: KeyVersion, _ times: RevisionTimes, estimates: WriteTimes?) {
         self.init()
         revision = version.revision.main
         deleted = version.isTombstone
         valueSize = Int64(version.valueLength)
-        guard let (after, before) = times?.written(revision) else { return }
-        earliest = Self.milliseconds(after ?? 0)
-        latest = Self.milliseconds(before)
+        if let seconds = times.seconds(of: revision) {
+            earliest = seconds.lowerBound * 1000
+            latest = seconds.upperBound * 1000 + 999
+        } else if let (after, before) = estimates?.written(revision) {
+            earliest = Self.milliseconds(after ?? 0)
+            latest = Self.milliseconds(before)
+        }
     }
 
     fileprivate static func milliseconds(_ seconds: Double) -> Int64 { Int64(exactly: (seconds * 1000).rounded()) ?? 0 }

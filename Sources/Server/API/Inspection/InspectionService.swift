@@ -68,12 +68,22 @@ final class InspectionService {
             let store = context.node.store
             var response = Moonraftpb_HistoryResponse()
             response.header = context.generatedHeader()
+            response.compactRevision = max(0, store.compactRevision)
+            let times = context.status.times.withLock { $0 }
+            if wanted.time > 0 {
+                if let (revision, second) = times.revision(at: wanted.time, current: response.header.revision) {
+                    response.point.revision = revision
+                    response.point.time = second
+                }
+                return respond(request, response, about: range)
+            }
             let versions = range.key.withUnsafeBytes {
                 store.versions(of: $0, before: wanted.before > 0 ? wanted.before : .max, limit: limit + 1)
             }
-            response.versions = versions.prefix(limit).map { .init($0, request.path.gate?.engine.times) }
+            response.versions = versions.prefix(limit).map {
+                .init($0, times, estimates: request.path.gate?.engine.times)
+            }
             response.more = versions.count > limit
-            response.compactRevision = max(0, store.compactRevision)
             response.hasAuthors_p = request.isFromAdministrator
             guard response.hasAuthors_p, !versions.isEmpty else { return respond(request, response, about: range) }
             ClusterReport.collect(.with { $0.audit = response.authorsQuery }, context, reporter) { [self] report in

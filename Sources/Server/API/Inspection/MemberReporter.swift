@@ -6,6 +6,7 @@ import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftRPC
+import MoonraftText
 import MoonraftWire
 import NIOCore
 import Synchronization
@@ -93,7 +94,7 @@ extension AuditQuery {
     init(_ request: Moonraftpb_AuditRequest) throws(RPCStatus) {
         func time(_ text: String) throws(RPCStatus) -> String? {
             if text.isEmpty { return nil }
-            if let time = AuditTime.parse(text, now: timeSince1970().inSeconds) { return time }
+            if let time = PastTime.parse(text, now: timeSince1970().inSeconds) { return time }
             throw RPCStatus(
                 .invalidArgument,
                 "moonraft: expected a time such as 1h, 10:30 or 2026-01-31T10:30:00Z, found \(text.prefix(64).debugDescription)"

@@ -1,19 +1,30 @@
 // Decides which member makes a scheduled backup, when, and which old backups are deleted. Pure.
 
+import CMoonraftSupport
 import MoonraftBase
+import MoonraftCryptography
 import MoonraftSettings
 
-/// The settings of scheduled backups.
+/// The settings of the archive.
 package struct BackupOptions: Equatable, Sendable {
-    /// Empty: this member makes no backups.
-    package var directory = ""
     package var intervalSeconds = NodeConfiguration().backup.interval.wholeSeconds
     /// How many backups of the same data stay in the directory; at least 1.
     package var keep = NodeConfiguration().backup.keep
     /// Every member makes backups, not only one.
     package var everyMember = false
+    /// Zero: there are only base backups.
+    package var changeInterval = NodeConfiguration().backup.changeInterval
+    /// Zero: what `keep` and the interval give.
+    package var retentionSeconds: Int64 = 0
+    package var recipients: [AgeRecipient] = []
 
     package init() {}
+
+    /// See ``BackupName/recipients``.
+    var recipientsHash: UInt32? {
+        let keys = Set(recipients).map(\.bytes).sorted { $0.lexicographicallyPrecedes($1) }.flatMap(\.self)
+        return keys.isEmpty ? nil : moonraft_crc32c(0, keys, keys.count)
+    }
 }
 
 /// The decisions that follow from one scan of the backup directory.
@@ -30,6 +41,8 @@ package struct BackupPlan: Sendable {
     private let current: Set<UInt32>
     /// The backups of this data that count for this member.
     private let names: [BackupName]
+    /// The same for changes.
+    private let changes: [ChangesName]
     /// Backups under the same cluster id that hold other data.
     private let foreignBackups: [BackupName]
     private let view: BackupView
@@ -37,22 +50,44 @@ package struct BackupPlan: Sendable {
 
     /// - Parameters:
     ///   - files: the names in the directory. Files of other clusters, and unrelated files, are ignored.
+    ///   - changes: the same for the folder of changes.
     ///   - known: histories that earlier scans have found. The member that confirmed them may be gone.
     package init(
-        _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
+        _ files: [String], changes: [String] = [], cluster: UInt64, view: BackupView, known: Set<UInt32> = [],
+        options: BackupOptions
     ) {
         let all = files.compactMap { BackupName($0) }.filter { $0.cluster == cluster }
-        let proven = all.filter { view.writers.contains($0.writer) }
-        let histories = known.union(view.reported.map(\.history)).union(proven.map(\.history))
-        let current = histories.filter { !histories.contains($0 &+ 1) }
+        let allChanges = changes.compactMap { ChangesName($0) }.filter { $0.cluster == cluster }
+        let written = all.map { ($0.history, $0.writer) } + allChanges.map { ($0.history, $0.writer) }
+        // A running cluster hears from its members when its history ends. A later one that only the archive shows has been begun
+        // by a copy of this cluster.
+        let proven = written.filter { view.writers.contains($0.1) || $0.0 == view.firstHistory }.map(\.0)
+            .filter { history in !known.contains { Self.ends($0, by: history) } }
+        let histories = known.union(view.reported.map(\.history)).union(proven)
+        let current = Self.current(of: histories)
         self.histories = histories
         self.current = current
-        names = all.filter { current.contains($0.history) && (!options.everyMember || $0.writer == view.writer) }
+        func counts(_ history: UInt32, _ writer: UInt32) -> Bool {
+            current.contains(history) && (!options.everyMember || writer == view.writer)
+        }
+        names = all.filter { counts($0.history, $0.writer) }
+        self.changes = allChanges.filter { counts($0.history, $0.writer) }
         foreignBackups = all.filter { !current.contains($0.history) }
         place = options.everyMember ? 0 : view.place
         self.view = view
         self.options = options
     }
+
+    /// The histories that no other one has ended.
+    static func current(of histories: Set<UInt32>) -> Set<UInt32> {
+        histories.filter { history in !histories.contains { ends(history, by: $0) } }
+    }
+
+    /// The next number ends a history. So do the few after it, because an operator may have deleted those between.
+    private static func ends(_ history: UInt32, by other: UInt32) -> Bool { (1...16).contains(other &- history) }
+
+    /// The history that this member continues.
+    var timeline: Timeline { Timeline(history: current.min() ?? view.firstHistory, bases: names, changes: changes) }
 
     // MARK: When
 
@@ -69,6 +104,8 @@ package struct BackupPlan: Sendable {
     /// - Parameter since: when it got its rank.
     package func secondsLeft(at now: Int64, since: Int64) -> Int64? {
         guard let place else { return nil }
+        // The secret key of the former recipients may be gone.
+        if place == 0, let newest = newest(at: now), newest.recipients != options.recipientsHash { return 0 }
         let reported = options.everyMember ? [] : view.reported.map(\.time)
         let newest = (reported + [newest(at: now)?.time].compactMap(\.self)).map { min($0, now) }.max()
         var due = newest.map { $0 + options.intervalSeconds } ?? min(since, now)
@@ -83,14 +120,17 @@ package struct BackupPlan: Sendable {
 
     /// A new backup of this member. `revision` is that of the cluster's data after this scan.
     package func name(cluster: UInt64, at time: Int64, revision: Int64) -> BackupName {
-        var history = current.min() ?? view.writer
-        if hasGoneBack(to: revision) { history &+= 1 }
-        return BackupName(cluster: cluster, time: time, revision: revision, history: history, writer: view.writer)
+        let history = timeline.history &+ (hasGoneBack(to: revision) ? 1 : 0)
+        var name = BackupName(cluster: cluster, time: time, revision: revision, history: history, writer: view.writer)
+        name.recipients = options.recipientsHash
+        return name
     }
 
     /// Whether the cluster has lost revisions that are in a backup, for example because all members run on old copies
     /// of their disks. The backup existed before the cluster reported its revision, so there is no other explanation.
-    private func hasGoneBack(to revision: Int64) -> Bool { names.contains { $0.revision > revision } }
+    private func hasGoneBack(to revision: Int64) -> Bool {
+        names.contains { $0.revision > revision } || changes.contains { $0.revision > revision }
+    }
 
     /// The backups beyond `keep`, oldest first. The one that was just made and checked always stays, and so does
     /// everything with a later revision.
@@ -98,11 +138,41 @@ package struct BackupPlan: Sendable {
     /// Revisions determine the order, because a clock can be wrong. Among equal revisions, a time in the future counts
     /// as the oldest: such files must not displace those with a correct time.
     package func surplus(after made: BackupName) -> [BackupName] {
+        let others = older(than: made)
+        return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
+    }
+
+    /// The surplus backups that no second within the retention needs, because the next backup is old enough too.
+    func expired(after made: BackupName) -> [BackupName] {
+        let usual = Int64(options.keep - 1) * options.intervalSeconds
+        let limit = made.time - (options.retentionSeconds > 0 ? options.retentionSeconds : usual)
+        let successors = older(than: made).dropFirst() + [made]
+        let expired = zip(surplus(after: made), successors).filter { $1.time <= limit || $1.time > made.time }.map(\.0)
+        // One member with a wrong clock must not end the whole retention at once.
+        return Array(expired.prefix(options.retentionSeconds > 0 ? Self.maxExpiredAtOnce : .max))
+    }
+
+    /// The backups that may make room on a full volume, oldest first: all but the newest.
+    func dispensable(at now: Int64) -> [BackupName] {
+        guard let newest = newest(at: now) else { return [] }
+        return older(than: newest)
+    }
+
+    /// The changes that no restore needs without these backups.
+    func obsoleteChanges(without removed: [BackupName]) -> [ChangesName] {
+        let kept = names.filter { !removed.contains($0) }
+        return current.sorted().flatMap { history in
+            let timeline = Timeline(history: history, bases: kept, changes: changes)
+            // A history that has been given up for an equal one ends with its last base backup.
+            return timeline.bases.isEmpty && history != current.min() ? timeline.changes : timeline.obsoleteChanges
+        }
+    }
+
+    private func older(than made: BackupName) -> [BackupName] {
         func age(_ name: BackupName) -> (Int64, Int, Int64) {
             (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
         }
-        let others = names.filter { $0 != made && $0.revision <= made.revision }.sorted { age($0) < age($1) }
-        return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
+        return names.filter { $0 != made && $0.revision <= made.revision }.sorted { age($0) < age($1) }
     }
 
     /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this scan.
@@ -112,6 +182,7 @@ package struct BackupPlan: Sendable {
 
     /// How far the clocks of members that share a directory may differ, in seconds.
     private static let clockTolerance: Int64 = 60
+    private static let maxExpiredAtOnce = 2
     private static let leastPatience: Int64 = 10
     private static let maxPatience: Int64 = 600
 }

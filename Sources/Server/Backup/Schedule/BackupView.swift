@@ -14,19 +14,27 @@ package struct BackupView: Sendable {
     package var writer: UInt32
     /// The numbers of the data directories of all members that this one has had a handshake with, and its own.
     package var writers: Set<UInt32>
+    /// The number of the first history in the archive. All members of a cluster find the same one.
+    var firstHistory: UInt32
     /// The newest backups that the other members know.
     package var reported: [BackupAnnouncement]
+    /// The last entries that the other members have archived.
+    package var archived: [MemberID: ChangesAnnouncement]
 
     package init(
         member: MemberID, leader: MemberID, voters: [MemberID], reachable: Set<MemberID>, peerInfo: PeerInfo,
-        reported: [BackupAnnouncement] = []
+        reported: [BackupAnnouncement] = [], archived: [MemberID: ChangesAnnouncement] = [:]
     ) {
         self.member = member
         self.leader = leader
         self.voters = voters
         self.reachable = reachable
         self.reported = reported
+        self.archived = archived
         writer = Self.number(peerInfo.incarnation)
+        // A cluster below feature level 0.6 has no id for its history.
+        let id = peerInfo.history?.identity.id ?? 0
+        firstHistory = Self.number(id == 0 ? peerInfo.incarnation : id)
         writers = Set(peerInfo.incarnations.entries.map { Self.number($0.incarnation) }).union([writer])
     }
 
@@ -38,9 +46,12 @@ package struct BackupView: Sendable {
     /// The voter after the leader in the order of ids comes first, and the leader last. A copy keeps the disk busy, and
     /// a slow follower delays no client, because the others are a majority. Members that cannot be reached do not
     /// count.
-    package var place: Int? {
+    package var place: Int? { predecessors?.count }
+
+    /// The members that come before this one.
+    var predecessors: [MemberID]? {
         guard leader != 0, voters.contains(member) else { return nil }
         let line = voters.filter { $0 > leader }.sorted() + voters.filter { $0 <= leader }.sorted()
-        return line.prefix { $0 != member }.count { reachable.contains($0) }
+        return line.prefix { $0 != member }.filter(reachable.contains)
     }
 }

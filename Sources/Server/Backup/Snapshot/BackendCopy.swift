@@ -30,15 +30,20 @@ package final class BackendCopy {
     private let backend: Backend
     private let steps: BackgroundPacer.Steps
     private let release: @Sendable () -> Void
+    private let progress: () -> Void
     private let hash = RunningHash(.sha256)
 
-    /// - Parameter release: called on another thread at a limit. It must make the consumer return.
+    /// - Parameters:
+    ///   - release: called on another thread at a limit. It must make the consumer return.
+    ///   - progress: called after each step.
     package init(
-        of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), release: @escaping @Sendable () -> Void = {}
+        of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), release: @escaping @Sendable () -> Void = {},
+        progress: @escaping () -> Void = {}
     ) {
         self.backend = backend
         steps = pacer.steps()
         self.release = release
+        self.progress = progress
     }
 
     /// Copies the last commit.
@@ -49,6 +54,23 @@ package final class BackendCopy {
     ) {
         let byteCount = format == .etcd ? try export(consume) : try copyFile(consume)
         return (byteCount, hash.digest.bytes)
+    }
+
+    /// The same for a consumer that can fail in other ways than a disk. Its error ends the copy.
+    func run(_ format: BackendCopyFormat, passingTo consume: @escaping ([UInt8]) throws -> Void) throws -> (
+        byteCount: UInt64, digest: [UInt8]
+    ) {
+        var failure: (any Error)?
+        do {
+            return try run(format) { [backend] chunk, _ throws(DiskError) in
+                do { try consume([UInt8](chunk)) } catch {
+                    failure = error
+                    throw DiskError(.write, path: backend.path, .closed)
+                }
+            }
+        } catch {
+            throw failure ?? error
+        }
     }
 
     private func export(_ consume: @escaping Consumer) throws(BackendError) -> UInt64 {
@@ -90,6 +112,7 @@ package final class BackendCopy {
         defer { reader.reset() }
         let longRead = try backend.beginLongRead(Self.purpose, release: release)
         return try body(reader) { [self] () throws(DiskError) in
+            progress()
             steps.giveWay()
             try longRead.proceed()
         }
@@ -97,6 +120,7 @@ package final class BackendCopy {
 
     private func pass(_ chunk: UnsafeRawBufferPointer, remaining: UInt64, to consume: Consumer) throws(DiskError) {
         hash.update(chunk)
+        progress()
         steps.giveWay()
         try consume(chunk, remaining)
         steps.begin()

@@ -84,6 +84,10 @@ package final class BackupFile {
         hasDigest = size % 512 == Self.digestBytes
         dataBytes = hasDigest ? size - Self.digestBytes : size
         if let failure { throw SnapshotError("\(failure)") }
+        if (try? disk.read(file, at: 0, count: AgeHeader.intro.count)) == AgeHeader.intro {
+            throw SnapshotError(
+                "\(path) is encrypted; use `moonraft backup verify` or `moonraft backup restore` with --identity")
+        }
     }
 
     deinit { try? disk.close(file) }
@@ -185,6 +189,18 @@ package final class BackupFile {
             try EtcdInstallation.fill(
                 Backend(path: directory, configuration: configuration), from: BoltFile(self), mayCompress: mayCompress)
         }
+    }
+
+    /// Installs the contents in an empty directory, and opens them there.
+    ///
+    /// - Parameter meta: from ``inspect(countsKeys:)``. A file of etcd has no current revision of its own.
+    func openCopy(in directory: String, _ configuration: BackendConfiguration, meta: StoredMeta) throws -> Backend {
+        try install(in: directory, configuration)
+        let backend = try Backend(path: directory, configuration: configuration)
+        try backend.update { transaction throws(BackendError) in
+            for change in meta.changes { try transaction.write(change) }
+        }
+        return backend
     }
 
     /// Writes the data without the digest to a new file and syncs it.

@@ -89,7 +89,7 @@ package struct SnapshotRestore {
         guard Set(voters.map(\.id)).count == voters.count else {
             throw SnapshotError("two members of the initial cluster have the same peer URLs")
         }
-        try checkTarget()
+        try Self.checkTarget(dataDirectory)
         let etcdDirectory = EtcdDataDirectory(snapshot)
         if etcdDirectory == nil, (try? PosixDisk().list(snapshot)) != nil {
             throw SnapshotError("\"\(snapshot)\" is neither a snapshot nor a data directory of etcd")
@@ -151,7 +151,7 @@ package struct SnapshotRestore {
     }
 
     /// - Throws: etcd's message when the directory is not empty.
-    private func checkTarget() throws(SnapshotError) {
+    package static func checkTarget(_ dataDirectory: String) throws(SnapshotError) {
         do throws(DiskError) {
             if try PosixDisk().list(dataDirectory).isEmpty { return }
         } catch {

@@ -1,5 +1,6 @@
 // Backs up a stopped node's data directory, in the same form as the Snapshot stream.
 
+import MoonraftCryptography
 import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
@@ -19,7 +20,8 @@ package enum SnapshotSave {
     /// Copies the backend of a closed data directory to a file with mode 0600. The file appears only when it is
     /// complete and durable.
     package static func run(
-        _ options: NodeOptions, to path: String, format: BackendCopyFormat = .moonraft
+        _ options: NodeOptions, to path: String, format: BackendCopyFormat = .moonraft,
+        for recipients: [AgeRecipient] = []
     ) throws(SnapshotError) -> Outcome {
         do {
             let disk = PosixDisk()
@@ -30,7 +32,7 @@ package enum SnapshotSave {
             }
             let backend = try Backend(path: directory.database, configuration: options.backend)
             let missing = try missingEntries(backend, directory, options.wal)
-            let bytes = try write(backend, to: path, disk, format)
+            let bytes = try write(backend, to: path, format, for: recipients)
             return Outcome(missingEntries: missing, byteCount: bytes)
         } catch {
             throw SnapshotError("\(error)")
@@ -54,20 +56,17 @@ package enum SnapshotSave {
         return replay.lastIndex > applied ? replay.lastIndex - applied : 0
     }
 
-    private static func write(
-        _ backend: Backend, to path: String, _ disk: PosixDisk, _ format: BackendCopyFormat
-    ) throws -> UInt64 {
-        var file = try FileReplacement(of: path, suffix: ".part", on: disk)
-        do {
-            let (size, digest) = try BackendCopy(of: backend).run(format) { chunk, _ throws(DiskError) in
-                try file.append([UInt8](chunk))
-            }
-            try file.append(digest)
-            try file.commit(syncing: .fileAndDirectory)
-            return size
-        } catch {
-            file.discard()
-            throw error
+    /// Writes a backup file. Returns the length of the copy in it.
+    static func write(_ backend: Backend, to path: String, _ format: BackendCopyFormat, for recipients: [AgeRecipient])
+        throws -> UInt64
+    {
+        let (store, name) = DirectoryStore.holding(path)
+        var byteCount: UInt64 = 0
+        try store.write(name, for: recipients) { append in
+            let (size, digest) = try BackendCopy(of: backend).run(format, passingTo: append)
+            try append(digest)
+            byteCount = size
         }
+        return byteCount
     }
 }

@@ -121,25 +121,11 @@ package final class StoredHistory {
     /// disappears with this process.
     private static func open(_ backup: BackupFile, _ configuration: BackendConfiguration) throws -> Backend {
         try backup.checkDigest(isRequired: false)
-        let directory = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
-        try DiskSpace.check(directory, for: backup.dataBytes)
-        var template = Array("\(directory)/moonraft-history-XXXXXX".utf8CString)
-        guard mkdtemp(&template) != nil else {
-            throw DiskError(.createDirectory, path: directory, .system(errno))
+        try DiskSpace.check(ScratchDirectory.usualParent, for: backup.dataBytes)
+        let scratch = try ScratchDirectory(in: ScratchDirectory.usualParent)
+        return try withExtendedLifetime(scratch) {
+            try backup.openCopy(in: scratch.path, configuration, meta: try backup.inspect().meta)
         }
-        let scratch = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
-        defer {
-            for name in (try? PosixDisk().list(scratch)) ?? [] { unlink("\(scratch)/\(name)") }
-            rmdir(scratch)
-        }
-        let meta = try backup.inspect().meta
-        try backup.install(in: scratch, configuration)
-        let backend = try Backend(path: scratch, configuration: configuration)
-        // A file of etcd has no current revision of its own.
-        try backend.update { transaction throws(BackendError) in
-            for change in meta.changes { try transaction.write(change) }
-        }
-        return backend
     }
 
     /// A reader for ``store``.

@@ -4,6 +4,7 @@ import { call, session, Stream } from "./gateway.js";
 import { connectionFlags } from "./command.js";
 import { cluster } from "./cluster.js";
 import { byID, element, fill, setText } from "./dom.js";
+import { seconds } from "./format.js";
 import { refuseDetails, showDetails, showFigures, showMembers } from "./overview.js";
 import { refuseActivity, showActivity } from "./activity.js";
 import { forgetAudit, openAudit } from "./audit.js";
@@ -11,12 +12,13 @@ import { closeKey } from "./key.js";
 import { forgetKeys, openKeys } from "./keys.js";
 import { showOperations } from "./operations.js";
 import { forgetPlugins, openPlugins } from "./plugins.js";
+import { openUndo } from "./undo.js";
 import { forgetUsage, openUsage } from "./usage.js";
 import { forgetUsers, openUsers } from "./users.js";
 import { viewer } from "./viewer.js";
 
 /** What opens each view. The streams keep the others up to date. */
-const openers = { overview() {}, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: showOperations };
+const openers = { overview() {}, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: openOperations };
 const views = Object.keys(openers);
 /** The user whose data the views hold. Its text in an editor survives the end of its session. */
 let lastUser;
@@ -90,6 +92,11 @@ function problems() {
     if (alarm.alarm === "NOSPACE") add("bad", `The database of ${who} is full. Writes that add data are rejected: see Usage, compact, then disarm the alarm.`);
     else add("bad", `The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
   }
+  const { failing, late, age_seconds: age } = cluster.figures.backups ?? {};
+  if (failing || late) {
+    const newest = age === undefined ? "Nothing can be restored." : `The newest restorable point is ${seconds(age)} old.`;
+    add("bad", `${failing ? `The backups of ${cluster.name(cluster.own)} fail; its log says why.` : "The backups are late."} ${newest}`);
+  }
   const away = cluster.members.filter((member) => member.name && !cluster.reaches(member.ID)).map((member) => member.name);
   if (away.length) add("warn", `${cluster.name(cluster.own)} cannot reach ${away.join(" and ")}.`);
   return found;
@@ -106,6 +113,11 @@ function showAlerts(found) {
 }
 
 // MARK: Views
+
+function openOperations() {
+  showOperations();
+  openUndo();
+}
 
 function showView() {
   if (byID("navigation").hidden) return;

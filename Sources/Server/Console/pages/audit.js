@@ -1,11 +1,12 @@
 // The view "Audit": a search in the audit files of all members.
 
-import { encode, fromBase64, parse, quote, quoteBytes, show, toBase64 } from "./bytes.js";
+import { compare, encode, fromBase64, parse, prefixEnd, quote, quoteBytes, show, toBase64 } from "./bytes.js";
 import { moonctl } from "./command.js";
 import { badge, byID, commandBox, element, fill, replace, setText } from "./dom.js";
 import { moment, plural } from "./format.js";
 import { call } from "./gateway.js";
 import { keyAddress } from "./key.js";
+import { undoAddress } from "./undo.js";
 import { showValue } from "./value.js";
 import { viewer } from "./viewer.js";
 
@@ -108,7 +109,15 @@ function subject(record) {
     whole ? element("a", { class: "mono", href: keyAddress("key", whole) }, key) : key ? element("code", {}, key, op.range_end && "…") : (record.name ?? ""),
     others > 0 && ` and ${others} more`,
     record.branch === "failure" && " (failure branch)",
+    undoLink(record, op),
   ];
+}
+
+/** After the delete of a prefix. A single key comes back from its own history. */
+function undoLink(record, op) {
+  if (op?.kind !== "delete_range" || !op.key || !op.range_end || !record.revision || record.code || op.deleted === 0) return false;
+  const prefix = encode(op.key);
+  return compare(prefixEnd(prefix), encode(op.range_end)) === 0 && [" ", element("a", { href: undoAddress(prefix, record.revision - 1) }, "Undo…")];
 }
 
 form.addEventListener("submit", (event) => {

@@ -23,7 +23,7 @@ export class Operation {
    *   title, text: what it is for; action: the button's text; inputs: elements of the form; parent: its place;
    *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
    *   choice(): what exactly is asked for, because the form can change while the question is open;
-   *   warning(choice): what to know before it begins; run(choice): does just that and returns the message to show
+   *   warning(choice), details(choice): what to know before it begins; run(choice): does just that and returns the message to show
    */
   constructor(parts) {
     Object.assign(this, parts);
@@ -62,8 +62,13 @@ export class Operation {
   async submit(event) {
     event.preventDefault();
     const command = this.command();
-    const choice = this.choice?.();
-    if (!(await confirm({ title: `${this.title}?`, warning: this.warning(choice), command, action: this.action }))) return;
+    let choice;
+    try {
+      choice = await this.choice?.();
+    } catch (error) {
+      return this.tell(error.message, "problem");
+    }
+    if (!(await confirm({ title: `${this.title}?`, warning: this.warning(choice), details: this.details?.(choice), command, action: this.action }))) return;
     this.isRunning = true;
     this.button.disabled = true;
     this.tell("Working…");

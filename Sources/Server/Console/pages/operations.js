@@ -7,6 +7,7 @@ import { byID, element } from "./dom.js";
 import { count, hex, size } from "./format.js";
 import { Operation } from "./operation.js";
 import { refreshReplacement, replacement } from "./replace.js";
+import { undo } from "./undo.js";
 
 const revision = element("input", { type: "number", min: 1, step: 1, required: true, name: "revision" });
 const target = element("select", { name: "target" });
@@ -75,7 +76,7 @@ const operations = [
 ];
 
 // The longest form comes last.
-byID("operations").append(replacement.panel);
+byID("operations").append(undo.panel, replacement.panel);
 
 /** @param {boolean} haveMembersChanged whether the lists of members must be made again */
 export function showOperations(haveMembersChanged = false) {
@@ -88,6 +89,6 @@ export function showOperations(haveMembersChanged = false) {
   }
   if (byID("operations").hidden) return;
   if (!revision.value && document.activeElement !== revision) revision.value = cluster.figures.header.revision;
-  for (const operation of operations) operation.refresh();
+  for (const operation of [...operations, undo]) operation.refresh();
   refreshReplacement();
 }

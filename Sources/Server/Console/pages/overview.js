@@ -50,7 +50,9 @@ export function showFigures(now) {
 
 function showDatabase(now) {
   const [used, quota] = [Number(now.db_size_in_use ?? 0), Number(now.db_size_quota ?? 0)];
-  figures.database.set(size(used), `${quota ? `quota ${size(quota)}` : "no quota"}, file ${size(now.db_size)}`);
+  const age = now.backups?.age_seconds;
+  const backup = !now.backups ? "" : age === undefined ? ", no backup yet" : `, backed up ${seconds(age)} ago`;
+  figures.database.set(size(used), `${quota ? `quota ${size(quota)}` : "no quota"}, file ${size(now.db_size)}${backup}`);
   meter.hidden = quota === 0;
   if (quota) meter.value = used / quota;
 }

@@ -1,4 +1,4 @@
-// Digests, message authentication, random bytes and signatures, computed by OpenSSL's libcrypto.
+// Digests, message authentication, random bytes, encryption and signatures, computed by OpenSSL's libcrypto.
 //
 // Swift includes only this header, and never one of OpenSSL's. Every function is thread-safe, except that a running
 // hash belongs to one thread. Functions that can fail leave nothing in OpenSSL's queue of errors, because TLS reads it.
@@ -49,6 +49,19 @@ int moonraft_constant_time_equal(const void *a, const void *b, size_t count);
 // Returns 0 if the system gives no random bytes.
 int moonraft_random(void *out, size_t count);
 void moonraft_wipe(void *bytes, size_t count);
+
+// ---- Encryption ----
+
+#define MOONRAFT_X25519_BYTES 32
+#define MOONRAFT_TAG_BYTES 16
+
+// X25519 (RFC 7748). Without `peer` it computes the public key. Returns 0 if `peer` has a low order.
+int moonraft_x25519(const uint8_t *secret, const uint8_t *peer, uint8_t *out);
+
+// ChaCha20-Poly1305 (RFC 8439) with a key of 32 bytes and a nonce of 12. The sealed text is the plain one followed by a tag.
+// `count` is the length of the plain text in both. They return 1, or 0 for a wrong tag.
+int moonraft_seal(const uint8_t *key, const uint8_t *nonce, const uint8_t *plain, int count, uint8_t *sealed);
+int moonraft_unseal(const uint8_t *key, const uint8_t *nonce, const uint8_t *sealed, int count, uint8_t *plain);
 
 // ---- Keys ----
 

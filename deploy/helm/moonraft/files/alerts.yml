@@ -341,6 +341,16 @@ groups:
           summary: "The newest backup was made {{ $value | humanizeDuration }} ago."
           runbook_url: docs/operating/runbook.md#backups-are-missing
 
+      - alert: MoonraftArchiveLate
+        expr: >
+          time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds)
+          > max without (instance) (moonraft_backup_max_age_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest restorable point is {{ $value | humanizeDuration }} old."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+
       - alert: MoonraftBackupsFail
         expr: increase(moonraft_backup_failures_total[30m]) > 2
         labels: {severity: warning}

@@ -2,6 +2,8 @@
 {{- define "moonraft.memberPod" -}}
 {{- $name := include "moonraft.fullname" . -}}
 {{- $peerTLS := ne .Values.tls.peers.source "none" -}}
+{{- $backupVolume := and .Values.backup.enabled (not .Values.backup.s3.url) -}}
+{{- $bucketSecret := and .Values.backup.enabled .Values.backup.s3.credentialsSecret -}}
 {{- $clientTLS := ne .Values.tls.clients.source "none" -}}
 {{- $packages := keys .Values.plugins.packages | sortAlpha -}}
 metadata:
@@ -45,6 +47,9 @@ spec:
       env:
         # With this, `kubectl exec POD -- moonctl` needs no credentials.
         - {name: MOONCTL_ENDPOINTS, value: "unix:/run/moonraft/admin.sock"}
+        {{- if $bucketSecret }}
+        - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/moonraft-s3/credentials}
+        {{- end }}
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -81,8 +86,11 @@ spec:
         {{- if $clientTLS }}
         - {name: client-tls, mountPath: /etc/moonraft-tls/clients, readOnly: true}
         {{- end }}
-        {{- if .Values.backup.enabled }}
+        {{- if $backupVolume }}
         - {name: backups, mountPath: /var/backups/moonraft}
+        {{- end }}
+        {{- if $bucketSecret }}
+        - {name: s3, mountPath: /etc/moonraft-s3, readOnly: true}
         {{- end }}
         {{- range $index, $package := $packages }}
         - {name: plugin-{{ $index }}, mountPath: /etc/moonraft-plugins/{{ $package }}, readOnly: true}
@@ -115,7 +123,11 @@ spec:
     - name: client-tls
       secret: {secretName: {{ include "moonraft.serverSecret" . }}, defaultMode: 288}    # 0440
     {{- end }}
-    {{- if and .Values.backup.enabled .Values.backup.existingClaim }}
+    {{- if $bucketSecret }}
+    - name: s3
+      secret: {secretName: {{ quote $bucketSecret }}}
+    {{- end }}
+    {{- if and $backupVolume .Values.backup.existingClaim }}
     - name: backups
       persistentVolumeClaim: {claimName: {{ quote .Values.backup.existingClaim }}}
     {{- end }}

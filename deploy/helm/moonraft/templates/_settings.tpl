@@ -58,10 +58,19 @@ client-tls:
 {{- end }}
 {{- if .Values.backup.enabled }}
 backup:
-  folder: /var/backups/moonraft
+  folder: {{ .Values.backup.s3.url | default "/var/backups/moonraft" | quote }}
   interval: {{ .Values.backup.interval }}
   keep: {{ .Values.backup.keep }}
-  every-member: {{ empty .Values.backup.existingClaim }}
+  every-member: {{ not (or .Values.backup.existingClaim .Values.backup.s3.url) }}
+  {{- with .Values.backup.recipients }}
+  recipients: {{ toJson . }}
+  {{- end }}
+  {{- with .Values.backup.s3.endpoint }}
+  s3-endpoint: {{ quote . }}
+  {{- end }}
+  {{- with .Values.backup.s3.region }}
+  s3-region: {{ quote . }}
+  {{- end }}
 {{- end }}
 {{- end -}}
 

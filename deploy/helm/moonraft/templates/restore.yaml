@@ -1,4 +1,9 @@
-{{- if .Values.restore.file }}
+{{- if or .Values.restore.file .Values.restore.to }}
+{{- $restore := .Values.restore }}
+{{- $s3 := .Values.backup.s3 }}
+{{- if not (or $restore.claim $s3.url) }}
+  {{- fail "restore.to needs restore.claim or backup.s3.url" }}
+{{- end }}
 {{- $name := include "moonraft.fullname" . }}
 {{- $scheme := include "moonraft.scheme" .Values.tls.peers }}
 {{- $url := printf "%s://%s-0.%s:2380" $scheme $name (include "moonraft.peerDomain" .) }}
@@ -34,16 +39,41 @@ spec:
     spec:
       {{- include "moonraft.pod" . | nindent 6 }}
       automountServiceAccountToken: false
+      {{- with include "moonraft.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       restartPolicy: Never
       containers:
         - name: restore
           {{- include "moonraft.container" . | nindent 10 }}
           env:
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
+            {{- if $s3.credentialsSecret }}
+            - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/moonraft-s3/credentials}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           args:
-            - snapshot
+            - {{ or $restore.to $restore.identitySecret | empty | ternary "snapshot" "backup" }}
             - restore
-            - {{ print "/var/backups/moonraft/" .Values.restore.file | quote }}
+            - {{ empty $restore.claim | ternary $s3.url (print "/var/backups/moonraft/" $restore.file) | quote }}
+            {{- if or $restore.to $restore.identitySecret }}
+            - {{ print "--to=" ($restore.to | default "newest") | quote }}
+            - --scratch-dir=/var/lib/moonraft
+            {{- end }}
+            {{- with $restore.history }}
+            - {{ print "--history=" . | quote }}
+            {{- end }}
+            {{- if $restore.identitySecret }}
+            - --identity=/etc/moonraft-identity/identity
+            {{- end }}
+            {{- with $s3.endpoint }}
+            - {{ print "--backup.s3-endpoint=" . | quote }}
+            {{- end }}
+            {{- with $s3.region }}
+            - {{ print "--backup.s3-region=" . | quote }}
+            {{- end }}
             - --data-dir=/var/lib/moonraft/data
             - --name={{ $name }}-0
             - --initial-cluster={{ $name }}-0={{ $url }}
@@ -51,10 +81,28 @@ spec:
             - --initial-cluster-token=restored-$(POD_UID)
           volumeMounts:
             - {name: data, mountPath: /var/lib/moonraft}
+            {{- if $restore.claim }}
             - {name: backups, mountPath: /var/backups/moonraft, readOnly: true}
+            {{- end }}
+            {{- if $s3.credentialsSecret }}
+            - {name: s3, mountPath: /etc/moonraft-s3, readOnly: true}
+            {{- end }}
+            {{- if $restore.identitySecret }}
+            - {name: identity, mountPath: /etc/moonraft-identity, readOnly: true}
+            {{- end }}
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-{{ $name }}-0}
+        {{- with $restore.claim }}
         - name: backups
-          persistentVolumeClaim: {claimName: {{ quote .Values.restore.claim }}}
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with $s3.credentialsSecret }}
+        - name: s3
+          secret: {secretName: {{ quote . }}}
+        {{- end }}
+        {{- with $restore.identitySecret }}
+        - name: identity
+          secret: {secretName: {{ quote . }}}
+        {{- end }}
 {{- end }}

@@ -1,5 +1,5 @@
-{{- if or .Values.restore.file .Values.recovery.survivor }}
-# A revision with restore.file stops all members, and one with recovery.survivor lets a member drop the others. A rollback runs
+{{- if or .Values.restore.file .Values.restore.to .Values.recovery.survivor }}
+# A revision with restore.file or restore.to stops all members, and one with recovery.survivor lets a member drop the others. A rollback runs
 # the hooks of its target. This one fails, because it names no command, and so Helm does not roll back to such a revision.
 apiVersion: batch/v1
 kind: Job

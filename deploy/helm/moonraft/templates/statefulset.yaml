@@ -7,7 +7,7 @@ metadata:
   labels: {{- include "moonraft.labels" . | nindent 4 }}
 spec:
   # Must equal cluster.size in the ConfigMap.
-  replicas: {{ empty .Values.restore.file | ternary .Values.size 0 }}
+  replicas: {{ empty (or .Values.restore.file .Values.restore.to) | ternary .Values.size 0 }}
   serviceName: {{ $name }}-peers
   # No member is ready before the others have started.
   podManagementPolicy: Parallel
@@ -22,7 +22,7 @@ spec:
       metadata:
         name: data
       spec: {{- include "moonraft.claim" (list . .Values.storage) | nindent 8 }}
-    {{- if and .Values.backup.enabled (not .Values.backup.existingClaim) }}
+    {{- if and .Values.backup.enabled (not (or .Values.backup.existingClaim .Values.backup.s3.url)) }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:

@@ -1,11 +1,11 @@
-import MoonraftText
-
-/// The times that an audit query accepts: `1h30m` ago, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
+/// The times that people type for an audit query or a restore: `1h30m` or `1h30m ago`, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
 /// Without an offset they are in UTC.
-package enum AuditTime {
+package enum PastTime {
     /// The time in the format of audit records; nil if the string is not a time.
     package static func parse(_ text: String, now: Double) -> String? {
-        if let age = age(text) { return Timestamp.rfc3339(now - age) }
+        if let age = age(text.hasSuffix(" ago") ? String(text.dropLast(4)) : text) {
+            return Timestamp.rfc3339(now - age)
+        }
         let today = String((Timestamp.rfc3339(now) ?? "").prefix(10))
         let forms = [text, text + "Z", text + ":00Z", text + "T00:00:00Z", "\(today)T\(text):00Z", "\(today)T\(text)Z"]
         return forms.lazy.compactMap(Timestamp.parse).first.flatMap { Timestamp.rfc3339($0) }

@@ -1,13 +1,13 @@
 // A backup directory is often on another machine, so any system call on it may hang, and nothing can interrupt that.
-// The backup thread therefore leaves these calls to other threads, and abandons one that makes no progress.
+// The threads of the archive therefore leave these calls to other threads, and abandon one that makes no progress.
 
 import MoonraftBase
 import MoonraftNode
 import Synchronization
 
-/// Runs work on the backup directory with a time limit.
-final class DirectoryWorkers: Sendable {
-    /// The directory does not respond.
+/// Runs work on the archive with a time limit.
+final class StoreWorkers: Sendable {
+    /// The store does not respond.
     struct Timeout: Error, CustomStringConvertible {
         let description: String
     }
@@ -37,7 +37,7 @@ final class DirectoryWorkers: Sendable {
     /// Runs `work` on a new thread and waits while it makes progress. One caller at a time.
     func run<Value: Sendable>(_ work: @escaping @Sendable (Job) throws -> Value) throws -> Value {
         guard threads.load(ordering: .relaxed) < Self.maxThreads else {
-            throw Timeout(description: "\(Self.maxThreads) earlier attempts still hang in the directory")
+            throw Timeout(description: "\(Self.maxThreads) earlier attempts still hang")
         }
         let job = Job()
         let results = Mailbox<Result<Value, any Error>>(capacity: 1)
@@ -57,7 +57,6 @@ final class DirectoryWorkers: Sendable {
         }
         job.isAbandoned.store(true, ordering: .relaxed)
         throw Timeout(
-            description: "the directory has not responded for \(timeout.wholeSeconds) s "
-                + "(storage.reader-timeout)")
+            description: "the archive has not responded for \(timeout.wholeSeconds) s")
     }
 }

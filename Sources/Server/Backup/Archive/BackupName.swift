@@ -1,11 +1,12 @@
 import MoonraftBase
 
-/// The name of a backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER.db`, with ids in hexadecimal.
+/// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678.db`, with ids in hexadecimal. That of an
+/// encrypted one ends with `-kRECIPIENTS.db.age`.
 package struct BackupName: Hashable, Sendable {
     package var cluster: UInt64
     /// The time as of which the data is current, in seconds since 1970.
     package var time: Int64
-    /// The newest revision in the file.
+    /// The revision when the copy began. The file may have a few later ones.
     package var revision: Int64
     /// The history that the file belongs to. A cluster that starts again without its data has the same id, but another
     /// history.
@@ -13,6 +14,10 @@ package struct BackupName: Hashable, Sendable {
     /// The data directory from which the file was made (`BackupView.number`). Several members can share
     /// `backup.folder`.
     package var writer: UInt32
+    /// The same for the log's index. Nil in the names of release 0.5, which archived no changes.
+    package var index: UInt64?
+    /// A hash of the recipients; nil if the file is not encrypted.
+    package var recipients: UInt32?
 
     package init(cluster: UInt64, time: Int64, revision: Int64, history: UInt32, writer: UInt32) {
         self.cluster = cluster
@@ -22,15 +27,17 @@ package struct BackupName: Hashable, Sendable {
         self.writer = writer
     }
 
-    /// Nil when the file is not a scheduled backup.
+    /// Nil when the file is not a base backup.
     package init?(_ file: String) {
-        let parts = file.split(separator: "-", omittingEmptySubsequences: false)
-        guard parts.count == 6, parts[0] == "moonraft", parts[3].first == "r", parts[5].hasSuffix(".db"),
+        let parts = file.prefix { $0 != "." }.split(separator: "-")
+        guard parts.count >= 6,
             let cluster = UInt64(parts[1], radix: 16), let time = CompactTime.parse(parts[2]),
             let revision = Int64(parts[3].dropFirst()), let history = UInt32(parts[4], radix: 16),
-            let writer = UInt32(parts[5].dropLast(3), radix: 16)
+            let writer = UInt32(parts[5], radix: 16)
         else { return nil }
         self.init(cluster: cluster, time: time, revision: revision, history: history, writer: writer)
+        if parts.count > 6 { index = UInt64(parts[6].dropFirst()).flatMap { $0 <= ChangesName.maxIndex ? $0 : nil } }
+        if parts.count > 7 { recipients = UInt32(parts[7].dropFirst(), radix: 16) }
         // Other spellings, such as `r+5`, would lead to another file.
         if text != file { return nil }
     }
@@ -38,7 +45,7 @@ package struct BackupName: Hashable, Sendable {
     package var text: String {
         """
         moonraft-\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
-        \(writer.hexadecimal).db
+        \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """
     }
 }

@@ -1,0 +1,40 @@
+// The archive of backups stores committed entries, and a restore applies them again (Server/Backup/Archive).
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// The last applied entries of a member, and the state after them.
+package struct AppliedLog: Sendable {
+    /// They end at `index`.
+    package var entries: [Entry]
+    package var index: LogIndex
+    package var revision: Int64
+    package var runningHash: UInt32
+    /// See `RevisionTimes.newestSecond`.
+    package var second: Int64?
+    /// See `HistoryIdentity.forkIndex`.
+    package var forkIndex: LogIndex
+}
+
+extension Replica {
+    func appliedLog(from index: LogIndex) -> AppliedLog {
+        AppliedLog(
+            entries: raft.log.entries(from: max(index, raft.log.firstIndex), through: machine.appliedIndex),
+            index: machine.appliedIndex, revision: machine.store.currentRevision, runningHash: machine.runningHash,
+            second: machine.times.newestSecond, forkIndex: machine.history.forkIndex)
+    }
+}
+
+extension StateMachine {
+    /// Applies a committed entry without Raft, so ``confState`` stays as it is. The caller must hold `store.beginBatch()`.
+    package func replay(_ entry: Entry) -> ApplyResult {
+        switch entry.kind {
+        case .normal:
+            // The lease clock only decides what a leader proposes.
+            let now = LeaseTime(milliseconds: 0)
+            return apply(index: entry.index, term: entry.term, data: entry.data, now: now, isAwaited: false)
+        case .configChange:
+            return applyMembership(LoggedChange(entry).changes, index: entry.index, term: entry.term)
+        }
+    }
+}

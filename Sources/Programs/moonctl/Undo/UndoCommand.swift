@@ -1,0 +1,221 @@
+import ArgumentParser
+import FoundationEssentials
+import Glibc
+import Moonraft
+import MoonraftProgress
+import MoonraftText
+import MoonraftWire
+
+/// `undo`: makes the keys with a prefix what they were, in a running cluster.
+struct UndoCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "undo", abstract: "Makes the keys with a prefix what they were at a time or a revision.",
+        discussion: """
+            It shows the difference, asks, and then writes new revisions, so watchers simply follow. A key that somebody \
+            changes after the preview stays as it is. An undo of many keys takes several transactions, so it is not atomic.
+
+            EXAMPLES:
+              # Before the wrong delete
+              moonctl undo config/ --to '10m ago'
+              # The history is compacted, so take the keys from the archive of backups
+              moonctl undo config/ --to r1234 --from /var/backups/moonraft --identity key.txt
+              # One namespace of Kubernetes
+              moonctl undo /registry/ --to 1h --match '/registry/*/shop/*' --match /registry/namespaces/shop
+            """)
+    static let isDangerous = true
+
+    private static let shownKeys = 20
+    private static let pageKeys: Int64 = 500
+
+    @Argument(help: "The prefix. An empty one stands for all keys.") var prefix: RawArgument
+    @Option(help: ArgumentHelp(RestorePoint.forms, valueName: "point")) var to: String
+    @Option(
+        help: ArgumentHelp("Only keys that match this pattern of the shell. Can be repeated.", valueName: "pattern"))
+    var match: [String] = []
+    @Option(
+        help: ArgumentHelp("Take the old keys from an archive or a backup file.", valueName: "archive"),
+        completion: .file())
+    var from: String?
+    @Option(
+        help: ArgumentHelp("A file with secret keys of age for --from. Can be repeated.", valueName: "file"),
+        completion: .file())
+    var identity: [String] = []
+    @Option(help: ArgumentHelp("The history to use, if the archive has several.", valueName: "id")) var history: String?
+    @Flag(help: "Also restore the keys whose lease is gone. They become permanent.") var withoutLeases = false
+    @Option(
+        help: ArgumentHelp("Continue the undo whose preview had this revision.", valueName: "revision"),
+        transform: GoNumber.integer)
+    var previewedAt: Int64?
+    @Flag(help: "List all keys that differ, and write nothing.") var dryRun = false
+    @Flag(help: "Do not ask.") var yes = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        guard let point = RestorePoint(to, now: Date().timeIntervalSince1970), point != .newest || from != nil else {
+            throw .badArguments("--to cannot be \"\(to)\". \(RestorePoint.forms)")
+        }
+        guard from != nil || (identity.isEmpty && history == nil) else {
+            throw .badArguments("--identity and --history need --from")
+        }
+        let session = try Session(self, printing: nil)
+        let then = try await oldKeys(at: point, session)
+        let now = try await keys(at: previewedAt ?? 0, session, ifCompacted: "Run the command without --previewed-at.")
+        var plan = UndoPlan(now: now.kvs, then: then.kvs)
+        plan.lose(try await expired(plan.leases, session), makesPermanent: withoutLeases)
+        preview(plan, from: now.header.revision, to: then.header.revision, session)
+        if plan.steps.isEmpty { return }
+
+        let again = "--to r\(then.header.revision) --previewed-at \(now.header.revision)"
+        if dryRun { return session.warn("To write exactly this, replace --to and --dry-run by: \(again)") }
+        // Kubernetes expects each object to have a revision of its own.
+        let isKubernetes = plan.steps.contains { $0.key.starts(with: "/registry/".utf8) }
+        var writer = UndoWriter(session, batchKeys: isKubernetes ? 1 : UndoWriter.usualBatchKeys)
+        if plan.steps.count > writer.batchKeys {
+            session.warn("This takes several transactions. It is not atomic, so clients can see a part of it")
+        }
+        try confirm(session)
+        session.warn("If it is interrupted, continue it with: \(again)")
+        do throws(CommandError) {
+            try await writer.run(plan.steps)
+        } catch {
+            report(writer, of: plan, session)
+            throw error
+        }
+        report(writer, of: plan, session)
+        if writer.doneCount < plan.steps.count { throw CommandError(.error, "some keys were not undone") }
+    }
+
+    // MARK: Reading
+
+    private func oldKeys(at point: RestorePoint, _ session: Session) async throws(CommandError)
+        -> Etcdserverpb_RangeResponse
+    {
+        let advice = "Name the archive of backups, or a backup file, with --from."
+        if let from { return try await archivedKeys(at: point, in: from) }
+        guard case .time(let second) = point else {
+            guard case .revision(let revision) = point else { throw .badArguments("--to needs a time or a revision") }
+            return try await keys(at: revision, session, ifCompacted: advice)
+        }
+        let request = Moonraftpb_HistoryRequest.with {
+            $0.key = range.key
+            $0.time = second
+        }
+        let response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
+        guard response.hasPoint else {
+            throw CommandError(
+                .error, "the cluster does not know its revision at \(point)", hint: "Name a revision. Or: \(advice)")
+        }
+        if response.point.time < second {
+            session.warn(
+                "The cluster no longer knows \(point) exactly, so this goes back to \(RestorePoint.time(response.point.time))"
+            )
+        }
+        return try await keys(at: response.point.revision, session, ifCompacted: advice)
+    }
+
+    private func archivedKeys(at point: RestorePoint, in archive: String) async throws(CommandError)
+        -> Etcdserverpb_RangeResponse
+    {
+        let options =
+            ["--to=\(point)"] + (prefix.bytes.isEmpty ? [] : ["--prefix=\(Base64.encode(prefix.bytes))"])
+            + identity.map { "--identity=\($0)" } + (history.map { ["--history=\($0)"] } ?? [])
+        let bytes = try await ServerProgram.output(of: ["backup", "keys"] + options + [archive], for: "undo --from")
+        guard var response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
+            throw CommandError(.error, "the keys of the archive cannot be read; choose a longer prefix")
+        }
+        response.kvs.removeAll { !isSelected($0.key) }
+        return response
+    }
+
+    private var range: Etcdserverpb_RangeRequest {
+        .with {
+            $0.key = Data(prefix.bytes.isEmpty ? [0] : prefix.bytes)
+            $0.rangeEnd = KeySpan.prefixEnd(Data(prefix.bytes))
+        }
+    }
+
+    /// The selected keys at a revision, which the header of the result has. 0 is the current one.
+    private func keys(at revision: Int64, _ session: Session, ifCompacted advice: String) async throws(CommandError)
+        -> Etcdserverpb_RangeResponse
+    {
+        var request = range
+        request.revision = revision
+        request.limit = Self.pageKeys
+        var result = Etcdserverpb_RangeResponse()
+        while true {
+            let page: Etcdserverpb_RangeResponse
+            do throws(CommandError) {
+                page = try await session.call(.range, request)
+            } catch {
+                throw error.cause == .compacted ? CommandError(error.code, error.message, hint: advice) : error
+            }
+            if request.revision == 0 { request.revision = page.header.revision }
+            result.header.revision = request.revision
+            result.kvs += page.kvs.filter { isSelected($0.key) }
+            guard page.more, let last = page.kvs.last else { return result }
+            request.key = last.key + [0]
+        }
+    }
+
+    private func isSelected(_ key: Data) -> Bool {
+        match.isEmpty
+            || (!key.contains(0) && match.contains { fnmatch($0, String(decoding: key, as: UTF8.self), 0) == 0 })
+    }
+
+    private func expired(_ leases: Set<Int64>, _ session: Session) async throws(CommandError) -> Set<Int64> {
+        var expired: Set<Int64> = []
+        for id in leases {
+            let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
+            let response: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(.leaseTimeToLive, request)
+            if response.ttl < 0 { expired.insert(id) }
+        }
+        return expired
+    }
+
+    // MARK: Talking
+
+    private func preview(_ plan: UndoPlan, from now: Int64, to then: Int64, _ session: Session) {
+        func size(_ pair: Mvccpb_KeyValue?) -> String { ByteSize.text(UInt64(pair?.value.count ?? 0)) }
+        list(plan.steps, session) { step in
+            if step.now == nil { return "+ \(Self.name(step)) (\(size(step.then)))" }
+            return step.then == nil
+                ? "- \(Self.name(step))" : "~ \(Self.name(step)) (\(size(step.now)) to \(size(step.then)))"
+        }
+        list(plan.withoutLease, session) { "! \(Self.name($0)) stays as it is, because its lease is gone" }
+        let created = plan.steps.count { $0.now == nil }
+        let deleted = plan.steps.count { $0.then == nil }
+        session.line(
+            "From revision \(now) back to revision \(then): \(created) to create, "
+                + "\(plan.steps.count - created - deleted) to change, \(deleted) to delete")
+        if !plan.withoutLease.isEmpty {
+            session.warn("Keys whose lease is gone are left out (\(plan.withoutLease.count)); see --without-leases")
+        }
+    }
+
+    private func confirm(_ session: Session) throws(CommandError) {
+        if yes { return }
+        guard isatty(STDIN_FILENO) == 1 else {
+            throw CommandError(.error, "nothing was written", hint: "Add --yes, because there is no terminal to ask.")
+        }
+        var output = Output()
+        output.errorText("Write these changes? [y/N] ")
+        output.flush()
+        guard ["y", "yes"].contains(SettingText.trimmed(Terminal.readLine()).lowercased()) else {
+            throw CommandError(.error, "nothing was written")
+        }
+    }
+
+    private func report(_ writer: UndoWriter, of plan: UndoPlan, _ session: Session) {
+        list(writer.changed, session) { "! \(Self.name($0)) stays as it is, because it has changed since the preview" }
+        list(writer.rejected, session) { "! \(Self.name($0.step)) was rejected: \($0.reason)" }
+        session.line("Undid \(writer.doneCount) of \(plan.steps.count) keys")
+    }
+
+    private func list<Item>(_ items: [Item], _ session: Session, _ line: (Item) -> String) {
+        let shown = items.prefix(dryRun ? .max : Self.shownKeys)
+        for item in shown { session.line(line(item)) }
+        if shown.count < items.count { session.line("  and \(items.count - shown.count) more") }
+    }
+
+    private static func name(_ step: UndoPlan.Step) -> String { TerminalText.escaped(step.key) }
+}

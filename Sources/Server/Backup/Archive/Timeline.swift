@@ -1,0 +1,105 @@
+import MoonraftRaftCore
+
+/// The objects of one history in an archive, and what can be restored from them. It knows only their names.
+///
+/// Objects of changes may overlap, because two members can write at the same time. In one history they hold the same entries there.
+package struct Timeline: Sendable {
+    /// A state that a name describes.
+    package struct Point: Equatable, Sendable {
+        package let time: Int64
+        package let revision: Int64
+    }
+
+    /// Every state from the first base backup to the end can be restored.
+    package struct Window: Equatable, Sendable {
+        package var bases: [BackupName]
+        package var end: Point
+
+        package var start: Point { Point(time: bases[0].time, revision: bases[0].revision) }
+    }
+
+    package let history: UInt32
+    /// Oldest first.
+    package let bases: [BackupName]
+    /// By their first index.
+    let changes: [ChangesName]
+
+    init(history: UInt32, bases: [BackupName], changes: [ChangesName]) {
+        self.history = history
+        self.bases = bases.filter { $0.history == history }.sorted {
+            ($0.index ?? 0, $0.revision, $0.time) < ($1.index ?? 0, $1.revision, $1.time)
+        }
+        self.changes = changes.filter { $0.history == history }.sorted {
+            ($0.indexes.lowerBound, $1.indexes.upperBound) < ($1.indexes.lowerBound, $0.indexes.upperBound)
+        }
+    }
+
+    /// All histories in a store, the one that was written last at the end.
+    package static func all(in store: any ObjectStore) throws -> [Timeline] {
+        let bases = try store.list("").compactMap(BackupName.init)
+        let changes = try store.list(ChangesName.folder).compactMap(ChangesName.init)
+        return Set(bases.map(\.history) + changes.map(\.history))
+            .map { Timeline(history: $0, bases: bases, changes: changes) }
+            .sorted { ($0.newest.time, $0.history) < ($1.newest.time, $1.history) }
+    }
+
+    /// The changes without a gap, each with the object that ends them.
+    var runs: [(first: LogIndex, last: ChangesName)] {
+        var runs: [(first: LogIndex, last: ChangesName)] = []
+        for name in changes {
+            if let end = runs.last?.last.indexes.upperBound, name.indexes.lowerBound <= end + 1 {
+                if name.indexes.upperBound > end { runs[runs.count - 1].last = name }
+            } else {
+                runs.append((name.indexes.lowerBound, name))
+            }
+        }
+        return runs
+    }
+
+    /// Oldest first. There is a gap between any two.
+    package var windows: [Window] {
+        let runs = runs
+        var windows: [Window] = []
+        var reach: LogIndex?
+        for base in bases {
+            var end = Point(time: base.time, revision: base.revision)
+            let run = base.index.flatMap { index in
+                runs.first { $0.first <= index + 1 && index < $0.last.indexes.upperBound }
+            }
+            if let last = run?.last { end = Point(time: max(end.time, last.time), revision: last.revision) }
+            if let index = base.index, let reach, index <= reach, let last = windows.popLast() {
+                windows.append(Window(bases: last.bases + [base], end: end))
+            } else {
+                windows.append(Window(bases: [base], end: end))
+            }
+            reach = run?.last.indexes.upperBound ?? base.index
+        }
+        return windows
+    }
+
+    /// The newest state that any object describes, whether or not it can be restored.
+    package var newest: Point {
+        Point(
+            time: (bases.map(\.time) + changes.map(\.time)).max() ?? 0,
+            revision: (bases.map(\.revision) + changes.map(\.revision)).max() ?? 0)
+    }
+
+    /// Whether the newest changes follow a gap, and no base backup follows that gap.
+    package var endsWithoutBase: Bool {
+        runs.last.map { run in !bases.contains { $0.index.map { $0 + 1 >= run.first } == true } } == true
+    }
+
+    /// The object that leads furthest from the state at an index.
+    func next(after index: LogIndex) -> ChangesName? {
+        changes.filter { $0.indexes.contains(index + 1) }.max { $0.indexes.upperBound < $1.indexes.upperBound }
+    }
+
+    /// The objects that no restore needs: those before the oldest base backup, and those that another object contains.
+    var obsoleteChanges: [ChangesName] {
+        var reach = bases.compactMap(\.index).min() ?? 0
+        return changes.filter { name in
+            defer { reach = max(reach, name.indexes.upperBound) }
+            return name.indexes.upperBound <= reach
+        }
+    }
+}

@@ -1,0 +1,313 @@
+// Restores a state from an archive: it takes a base backup, and applies the later entries through the state machine. No server runs
+// meanwhile, so no lease expires and no plugin decides again.
+
+import Glibc
+import MoonraftBase
+import MoonraftCryptography
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftText
+
+/// Reads one archive, or one backup file. Used by one thread.
+package struct ArchiveReader {
+    package struct Options {
+        package var identities: [AgeIdentity] = []
+        /// Nil if the archive has only one that can hold the point.
+        package var history: UInt32?
+        /// Where the temporary database goes; nil for `TMPDIR`.
+        package var scratchParent: String?
+        package var node = NodeOptions()
+        package var progress: BackupFile.Progress?
+        package var fatal: FatalHandler
+
+        package init(fatal: @escaping FatalHandler) { self.fatal = fatal }
+    }
+
+    /// Where a replay ends.
+    private enum Goal {
+        case point(RestorePoint)
+        case index(LogIndex)
+
+        /// - Parameter next: the entry that would follow; nil if it is not known.
+        func isReached(by machine: StateMachine, before next: Entry?) -> Bool {
+            switch self {
+            case .point(.newest): false
+            case .point(.revision(let revision)): machine.store.currentRevision >= revision
+            case .point(.time(let second)): next.flatMap { Command.second(of: $0.data) }.map { $0 >= second } == true
+            case .index(let index): machine.appliedIndex >= index
+            }
+        }
+    }
+
+    /// An object can disappear when a member merges it. The archive is then listed again, this often in a row at most.
+    private static let maxRelistings = 3
+    /// No member writes a longer object of changes.
+    private static let maxChangeBytes = 2 << 30
+
+    private let store: any ObjectStore
+    /// The name of the backup if the location is a single file.
+    private let file: String?
+    private let options: Options
+
+    package init(_ location: ArchiveLocation, environment: [String: String], _ options: Options) throws {
+        self.options = options
+        var info = stat()
+        if stat(location.text, &info) == 0, info.st_mode & S_IFMT == S_IFREG {
+            let (directory, name) = DirectoryStore.holding(location.text)
+            (store, file) = (directory, name)
+        } else {
+            (store, file) = (try location.open(environment: environment), nil)
+        }
+    }
+
+    /// The histories that the options select.
+    package func timelines() throws -> [Timeline] {
+        if file != nil { throw ArchiveError("this is a single backup, and not an archive") }
+        let all = try Timeline.all(in: store).filter { options.history == nil || $0.history == options.history }
+        guard !all.isEmpty else {
+            let wanted = options.history.map { " of history \($0.hexadecimal)" } ?? ""
+            throw ArchiveError("there are no backups\(wanted) in \(store.location)")
+        }
+        return all
+    }
+
+    // MARK: One point
+
+    /// Restores a point, and calls `body` with it. The running hash is checked afterwards, at the next entry for which the archive
+    /// has it. So nothing that `body` does may count until this function returns.
+    ///
+    /// - Parameter onlyKeys: `body` reads only keys. The history inside a newer backup can then serve too.
+    /// - Returns: the state. Its database is at the point, and its memory may be further.
+    @discardableResult
+    package func restore(to point: RestorePoint, onlyKeys: Bool = false, _ body: (ReplayedState) throws -> Void) throws
+        -> ReplayedState
+    {
+        var timeline = try file == nil ? timeline(holding: point) : nil
+        let state = try base(for: point, in: timeline, onlyKeys: onlyKeys)
+        let listed = timeline
+        func accept(_ state: ReplayedState) throws {
+            try Self.check(state, for: point, in: listed)
+            try body(state)
+        }
+        if state.earlierRevision == nil {
+            if try replay(state, &timeline, until: .point(point), accept) { return state }
+            try explainEnd(of: state, in: timeline, point)
+        }
+        try state.commit()
+        try accept(state)
+        return state
+    }
+
+    /// Throws if the state at which a replay has stopped may not be the one that the operator means.
+    private static func check(_ state: ReplayedState, for point: RestorePoint, in timeline: Timeline?) throws {
+        let machine = state.machine
+        if machine.importing != nil { throw ArchiveError("\(point) is inside a migration from etcd") }
+        guard case .time(let second) = point, state.earlierRevision == nil else { return }
+        if machine.times.newestSecond == nil, state.revision > 1 {
+            throw ArchiveError("the entries before \(point) have no times, so name a revision")
+        }
+        let later = timeline?.changes.filter { $0.indexes.upperBound > machine.appliedIndex } ?? []
+        if later.contains(where: { $0.time < second }) {
+            throw ArchiveError(
+                "the leader's clock has passed \(point) twice, first after \(state.description); name a revision")
+        }
+    }
+
+    private func timeline(holding point: RestorePoint) throws -> Timeline {
+        let all = try timelines()
+        let fitting = all.filter { timeline in
+            guard let start = timeline.windows.first?.start else { return false }
+            return switch point {
+            case .newest: true
+            case .revision(let revision): (start.revision...timeline.newest.revision).contains(revision)
+            case .time(let second): (start.time...timeline.newest.time).contains(second)
+            }
+        }
+        if let only = all.count == 1 ? all.first : fitting.count == 1 ? fitting.first : nil { return only }
+        throw ArchiveError(
+            "\(store.location) has the histories \(all.map(\.history.hexadecimal).joined(separator: ", ")). The newest may "
+                + "be that of a cluster which had lost its data. Look at `moonraft backup list`, and choose one with --history"
+        )
+    }
+
+    /// The newest base backup that is not after the point. Only its content can tell, because it may be newer than its name.
+    private func base(for point: RestorePoint, in timeline: Timeline?, onlyKeys: Bool) throws -> ReplayedState {
+        let bases = timeline?.bases ?? []
+        let windowStarts = timeline?.windows.map { $0.bases[0] } ?? []
+        let fitting = bases.filter { base in
+            switch point {
+            case .newest: true
+            // Users and leases change without a new revision, so a backup with that very revision may be too late.
+            case .revision(let revision):
+                base.revision < revision || (base.revision == revision && windowStarts.contains(base))
+            case .time(let second): base.time < second
+            }
+        }
+        // If the cluster was idle, a later backup holds the point too.
+        let names =
+            file.map { [$0] } ?? (fitting.isEmpty ? bases.prefix(1).map(\.text) : fitting.reversed().map(\.text))
+        for name in names {
+            let state = try ReplayedState(name, in: store, options)
+            let machine = state.machine
+            var revision: Int64?
+            switch point {
+            case .newest: return state
+            case .revision(let wanted):
+                if machine.store.currentRevision <= wanted { return state }
+                revision = wanted
+            case .time(let second):
+                if machine.times.newestSecond.map({ $0 < second }) != false { return state }
+                let found = machine.times.revision(at: second, current: machine.store.currentRevision)
+                revision = found?.second == second ? found?.revision : nil
+            }
+            if onlyKeys, let revision, revision >= machine.store.compactRevision {
+                state.earlierRevision = revision
+                return state
+            }
+            if name == names.last {
+                throw ArchiveError("\(point) is before the oldest backup, which has \(state.description)")
+            }
+        }
+        throw ArchiveError("there is no base backup in \(store.location)")
+    }
+
+    /// Throws unless the end of the changes is the point that was asked for.
+    private func explainEnd(of state: ReplayedState, in timeline: Timeline?, _ point: RestorePoint) throws {
+        let index = state.machine.appliedIndex
+        // A later backup without later entries shows that the cluster was idle.
+        if case .time(let second) = point,
+            timeline?.bases.contains(where: { $0.time >= second && $0.index.map { $0 <= index } == true }) == true
+        {
+            return
+        }
+        let later = (timeline?.changes.map(\.indexes.lowerBound) ?? []) + (timeline?.bases.compactMap(\.index) ?? [])
+        if later.contains(where: { $0 > index }) {
+            throw Self.failure(
+                "the archive has a gap after entry \(index)", lastGood: state.description, state.revision)
+        }
+        if point != .newest {
+            throw Self.failure(
+                "the \(file == nil ? "archive" : "backup") does not reach \(point)", lastGood: state.description,
+                state.revision)
+        }
+    }
+
+    private static func failure(_ reason: String, lastGood: String, _ revision: Int64) -> ArchiveError {
+        ArchiveError("\(reason). The last good point is \(lastGood); --to r\(revision) restores it")
+    }
+
+    // MARK: Changes
+
+    /// Applies changes until the goal, commits them and calls `body`.
+    ///
+    /// - Returns: false if the changes end before the goal.
+    private func replay(
+        _ state: ReplayedState, _ timeline: inout Timeline?, until goal: Goal, _ body: (ReplayedState) throws -> Void
+    ) throws -> Bool {
+        var isReached = false
+        func check(before next: Entry?) throws {
+            guard !isReached, goal.isReached(by: state.machine, before: next) else { return }
+            isReached = true
+            try state.commit()
+            try body(state)
+        }
+        try check(before: nil)
+        var good = (description: state.description, revision: state.revision)
+        func reading<Value>(_ name: ChangesName?, _ step: () throws -> Value) throws -> Value {
+            do { return try step() } catch {
+                let reason = name.map { "\(store.location)/\($0.path): \(error)" } ?? "\(error)"
+                throw Self.failure(reason, lastGood: good.description, good.revision)
+            }
+        }
+        while !isReached,
+            let (name, bytes) = try reading(nil, { try download(after: state.machine.appliedIndex, &timeline) })
+        {
+            var rest = bytes[...]
+            while !rest.isEmpty {
+                let frame = try reading(name) { try ChangeFrame(takingFrom: &rest) }
+                for entry in frame.entries where entry.index > state.machine.appliedIndex {
+                    try check(before: entry)
+                    try reading(name) { try state.apply(entry) }
+                }
+                let isCompared = try reading(name) { try compare(frame, of: name, with: state.machine) }
+                try check(before: nil)
+                if isCompared { good = (state.description, state.revision) }
+                if isReached, isCompared { return true }
+                if !isReached { try state.commitIfLarge() }
+            }
+            try reading(name) {
+                guard state.machine.appliedIndex == name.indexes.upperBound else {
+                    throw ArchiveError("it is cut short")
+                }
+            }
+        }
+        return isReached
+    }
+
+    /// Returns whether the frame has a hash for the present state.
+    private func compare(_ frame: ChangeFrame, of name: ChangesName, with machine: StateMachine) throws -> Bool {
+        guard frame.cluster == name.cluster else { throw ArchiveError("it belongs to another cluster") }
+        guard let hash = frame.runningHash, frame.entries.last?.index == machine.appliedIndex else { return false }
+        guard hash == machine.runningHash else {
+            throw ArchiveError(
+                "the state after entry \(machine.appliedIndex) differs from the one that the cluster had")
+        }
+        return true
+    }
+
+    /// The object that follows an index; nil if there is none.
+    private func download(after index: LogIndex, _ timeline: inout Timeline?) throws -> (ChangesName, [UInt8])? {
+        var relistings = 0
+        while let history = timeline?.history, let name = timeline?.next(after: index) {
+            var bytes: [UInt8] = []
+            do {
+                try store.read(name.path, with: options.identities) {
+                    bytes += $0
+                    if bytes.count > Self.maxChangeBytes {
+                        throw ArchiveError("\(store.location)/\(name.path) is too long")
+                    }
+                }
+                return (name, bytes)
+            } catch let error as ArchiveError where error.isMissingObject && relistings < Self.maxRelistings {
+                relistings += 1
+                timeline = try Timeline.all(in: store).first { $0.history == history }
+            }
+        }
+        return nil
+    }
+
+    // MARK: Everything
+
+    /// Restores every base backup and applies all changes. Where changes lead from one backup to the next, it compares the two.
+    ///
+    /// - Parameter report: called for each backup, with the last state that follows from it.
+    package func verifyAll(_ report: (BackupName, _ reached: String) -> Void) throws {
+        for listed in try timelines() {
+            var timeline: Timeline? = listed
+            var before: (name: BackupName, state: ReplayedState)?
+            for name in listed.bases {
+                let state = try ReplayedState(name.text, in: store, options)
+                if let before {
+                    let goal = state.machine.appliedIndex
+                    var reached: String?
+                    _ = try replay(before.state, &timeline, until: .index(goal)) { replayed in
+                        reached = replayed.description
+                        guard
+                            replayed.machine.appliedIndex > goal
+                                || replayed.machine.runningHash == state.machine.runningHash
+                        else {
+                            throw ArchiveError("\(name.text) differs from what the changes make of \(before.name.text)")
+                        }
+                    }
+                    report(before.name, reached ?? "\(before.state.description), and a gap follows")
+                }
+                before = (name, state)
+            }
+            guard let (name, state) = before else { continue }
+            _ = try replay(state, &timeline, until: .point(.newest)) { _ in }
+            try explainEnd(of: state, in: timeline, .newest)
+            report(name, state.description)
+        }
+    }
+}

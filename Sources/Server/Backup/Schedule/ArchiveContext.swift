@@ -1,0 +1,136 @@
+import MoonraftBase
+import MoonraftNode
+import MoonraftRaftCore
+import Synchronization
+
+/// The metrics of a member's archive.
+package struct BackupStatistics: Sendable {
+    /// When the newest good base backup was made, in seconds since 1970; 0 if there is none.
+    package var lastTime: Int64 = 0
+    /// Every write before this second can be restored, from the archive of this or of another member; 0 if none can.
+    package var restorableTime: Int64 = 0
+    /// The size of the last base backup that this process made, before its encryption.
+    package var lastBytes: UInt64 = 0
+    package var lastDuration: Duration = .zero
+    package var successes: UInt64 = 0
+    package var failures: UInt64 = 0
+    /// The compressed bytes of changes that this process has archived.
+    package var changeBytes: UInt64 = 0
+    var areBasesFailing = false
+    var areChangesFailing = false
+
+    /// Whether this member's last attempt has failed.
+    package var isFailing: Bool { areBasesFailing || areChangesFailing }
+}
+
+/// What the thread of base backups and the thread of changes share.
+final class ArchiveContext: Sendable {
+    /// What the two threads know of each other.
+    struct Progress {
+        /// The histories that earlier scans have found.
+        var histories: Set<UInt32> = []
+        /// The changes without a gap that this member continues; nil while it archives none.
+        var run: (history: UInt32, first: LogIndex)?
+        /// The index of the newest base backup in the history that the last scan has chosen.
+        var base: (history: UInt32, index: LogIndex)?
+        /// Whether the changes have found no room.
+        var needsRoom = false
+
+        /// Whether the archive continues in another history than this one.
+        func hasReplaced(_ history: UInt32) -> Bool {
+            BackupPlan.current(of: histories).min().map { $0 != history } == true
+        }
+
+        /// Whether the changes are of no use until there is a new base backup.
+        var needsBase: Bool {
+            guard let run else { return false }
+            return base.map { $0.history != run.history || $0.index + 1 < run.first } ?? true
+        }
+    }
+
+    private static let maxCallTime = Duration.seconds(1_800)
+
+    let options: BackupOptions
+    let store: any ObjectStore
+    let node: Node
+    let shared: SharedBackups
+    let view: @Sendable () -> BackupView
+    let statistics = Mutex(BackupStatistics())
+    let progress = Mutex(Progress())
+    let isStopping = Atomic(false)
+
+    init(
+        _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
+        view: @escaping @Sendable () -> BackupView
+    ) {
+        self.options = options
+        self.store = store
+        self.node = node
+        self.shared = shared
+        self.view = view
+    }
+
+    /// While members differ, this one may have the wrong data, which must not replace good backups. What no client may read is not
+    /// worth a backup either, and a copy of an unfinished import could not be restored. A new cluster must first know its history.
+    var mayWrite: Bool {
+        !node.status.hasCorruptAlarm && node.status.serving == .yes && node.status.isPublished.load(ordering: .relaxed)
+    }
+
+    /// A store that ends its own calls needs a limit only against a server that sends a byte now and then.
+    func makeWorkers() -> StoreWorkers {
+        StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : Self.maxCallTime)
+    }
+
+    /// Lists the archive.
+    ///
+    /// - Parameter listsChanges: false is enough to tell whether a base backup is due. A bucket charges for each page of a list.
+    func scan(on workers: StoreWorkers, listsChanges: Bool = true) throws -> BackupPlan {
+        let (bases, changes) = try workers.run { [store] job in
+            try store.create()
+            let bases = try store.list("")
+            job.noteProgress()
+            return (bases, listsChanges ? try store.list(ChangesName.folder) : [])
+        }
+        let view = view()
+        return progress.withLock { progress in
+            let plan = BackupPlan(
+                bases, changes: changes, cluster: node.clusterID, view: view, known: progress.histories,
+                options: options)
+            let timeline = plan.timeline
+            progress.histories = plan.histories
+            progress.base = timeline.bases.last?.index.map { (timeline.history, $0) }
+            return plan
+        }
+    }
+
+    func remove(_ names: [String], on workers: StoreWorkers) throws {
+        if names.isEmpty { return }
+        try workers.run { [store] job in
+            for name in names {
+                try job.proceed()
+                try store.remove(name)
+            }
+        }
+    }
+
+    /// Removes the unfinished files of an earlier run of this member. Others may be writing theirs just now.
+    func removeUnfinished() {
+        let own = (node.clusterID, view().writer)
+        try? makeWorkers().run { [store] _ in
+            func unfinished(in folder: String) throws -> [String] {
+                let suffix = DirectoryStore.unfinished
+                return try store.list(folder).filter { $0.hasSuffix(suffix) }.map { String($0.dropLast(suffix.count)) }
+            }
+            let bases = try unfinished(in: "").compactMap(BackupName.init).filter { ($0.cluster, $0.writer) == own }
+            let changes = try unfinished(in: ChangesName.folder).compactMap(ChangesName.init)
+                .filter { ($0.cluster, $0.writer) == own }
+            for name in bases.map(\.text) + changes.map(\.path) { try store.remove(name + DirectoryStore.unfinished) }
+        }
+    }
+
+    func reportFailure(_ error: any Error) {
+        if isStopping.load(ordering: .relaxed) { return }
+        statistics.withLock { $0.failures += 1 }
+        node.report(.backupFailed(directory: store.location, reason: "\(error)"))
+    }
+}

@@ -1,0 +1,191 @@
+import MoonraftBase
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftReplica
+
+/// Archives the committed entries of the log. Confined to the thread `archive`.
+///
+/// It takes them from the log in memory, so a write does no work for it, and a store that is slow or gone costs only the bounded
+/// memory of that log. If the log has dropped entries meanwhile, the archive gets a gap and a new base backup.
+final class ChangeShipper {
+    /// Small objects are replaced by one when there are this many, or when they have this size together.
+    private static let maxSmallObjects = 300
+    private static let maxSmallBytes = 8 << 20
+    /// How often a member looks whether it is its turn.
+    private static let maxPause = Duration.milliseconds(500)
+
+    private let context: ArchiveContext
+    private let wakeBases: () -> Void
+    private let workers: StoreWorkers
+    private let calls: ReplicaCalls
+    private var turn = ShippingTurn()
+    private var restorable = LagMeter()
+    private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
+    private var due = Instant.distantPast
+    /// Nil while it is another member's turn.
+    private var end: ArchiveEnd? {
+        didSet { context.progress.withLock { $0.run = end.map { ($0.history, $0.runStart) } } }
+    }
+    /// The last objects of this member, without a gap, and their frames. It could not read them back.
+    private var small: (names: [ChangesName], frames: [UInt8]) = ([], [])
+
+    private var node: Node { context.node }
+    private var applied: LogIndex { node.status.appliedIndex.load(ordering: .relaxed) }
+
+    /// - Parameter wakeBases: called when the changes need a base backup, or room.
+    init(_ context: ArchiveContext, wakeBases: @escaping () -> Void) {
+        self.context = context
+        self.wakeBases = wakeBases
+        workers = context.makeWorkers()
+        calls = ReplicaCalls(node: context.node)
+    }
+
+    /// Archives what is new, if that is due and this member's turn. Returns the time of the next step.
+    func step() -> Instant {
+        let now = Instant.now
+        let isMine = turn.isMine(context.view(), applied: applied, options: context.options, now: now)
+        if !isMine {
+            resign()
+        } else if now >= due, context.mayWrite {
+            attempt(begunAt: now)
+        }
+        publish()
+        return due > now ? min(due, .now + Self.maxPause) : .now + Self.maxPause
+    }
+
+    /// The last step, before the member stops.
+    func finish() {
+        if end != nil, context.mayWrite { try? ship() }
+        resign()
+    }
+
+    private func attempt(begunAt now: Instant) {
+        do {
+            try ship()
+            backoff.reset()
+            due = now + context.options.changeInterval
+            context.statistics.withLock { $0.areChangesFailing = false }
+        } catch {
+            if error is DiskSpace.Missing {
+                context.progress.withLock { $0.needsRoom = true }
+                wakeBases()
+            }
+            due = .now + backoff.next()
+            // One failure loses nothing, and room may have been made by the next attempt.
+            guard backoff.failures > 1 else { return }
+            context.statistics.withLock { $0.areChangesFailing = true }
+            context.reportFailure(error)
+        }
+    }
+
+    private func resign() {
+        if end != nil { try? merge() }
+        end = nil
+        small = ([], [])
+        context.statistics.withLock { $0.areChangesFailing = false }
+    }
+
+    /// Tells the log, the other members and the metrics how far the archive is.
+    private func publish() {
+        let needsBase = context.progress.withLock { $0.needsBase }
+        let own = end.map { ChangesAnnouncement(index: $0.index, isRestorable: !needsBase) }
+        context.shared.report(archived: own)
+        let all =
+            [own].compactMap(\.self) + (context.options.everyMember ? [] : context.view().archived.values.map(\.self))
+        if let index = own?.index ?? all.map(\.index).max() { node.noteArchived(index) }
+        // A member that does not follow a leader does not know what it lacks.
+        guard node.status.hasLeader, node.status.serving == .yes,
+            let index = all.filter(\.isRestorable).map(\.index).max()
+        else { return }
+        let now = Instant.now
+        restorable.note(index, applied: max(applied, node.status.commitIndex.load(ordering: .relaxed)), now: now)
+        guard let time = restorable.caughtUpAt else { return }
+        let second = (timeSince1970() - (now - time)).wholeSeconds
+        context.statistics.withLock { $0.restorableTime = max($0.restorableTime, second) }
+    }
+
+    // MARK: Writing
+
+    private func ship() throws {
+        // A base backup has begun the next history, or another member has begun one for the same data.
+        if let history = end?.history, context.progress.withLock({ $0.hasReplaced(history) }) { resign() }
+        var end = try end ?? findEnd()
+        self.end = end
+        if applied <= end.index { return }
+        let log = try calls.appliedLog(from: end.index + 1)
+        guard let first = log.entries.first, let last = log.entries.last else {
+            // A snapshot has replaced the log.
+            if log.index > end.index { try skip(to: log.index, &end) }
+            return
+        }
+        if first.index > end.index + 1 { try skip(to: first.index - 1, &end) }
+        let name = ChangesName(
+            cluster: node.clusterID, time: log.second ?? secondsSince1970(), revision: log.revision,
+            history: end.history,
+            writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
+            isEncrypted: !context.options.recipients.isEmpty)
+        let frames = ChangeFrame.encode(log.entries[...], cluster: node.clusterID, runningHash: log.runningHash)
+        if small.frames.count + frames.count > Self.maxSmallBytes { try merge() }
+        try write(frames, as: name)
+        self.end?.index = last.index
+        context.statistics.withLock { $0.changeBytes += UInt64(frames.count) }
+        if context.progress.withLock({ $0.needsBase }) { wakeBases() }
+        if frames.count > Self.maxSmallBytes { return }
+        small.names.append(name)
+        small.frames += frames
+        if small.names.count >= Self.maxSmallObjects { try merge() }
+    }
+
+    /// Continues after entries that this member no longer has, or has never had.
+    private func skip(to index: LogIndex, _ end: inout ArchiveEnd) throws {
+        try merge()
+        if context.progress.withLock({ $0.base?.history == end.history }) {
+            let text =
+                "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
+                + "longer has in memory; a base backup will follow the gap"
+            node.report(.note(.warning, text))
+        }
+        end = ArchiveEnd(history: end.history, index: index)
+        self.end = end
+        wakeBases()
+    }
+
+    private func findEnd() throws -> ArchiveEnd {
+        let timeline = try context.scan(on: workers).timeline
+        let end = ArchiveEnd(of: timeline)
+        try calls.catchUp()
+        let log = try calls.appliedLog(from: end.index)
+        guard timeline.isLeft(by: log) else {
+            return end.index > 0 ? end : ArchiveEnd(history: end.history, index: log.forkIndex)
+        }
+        context.progress.withLock { $0.histories.formUnion([timeline.history, timeline.history &+ 1]) }
+        return ArchiveEnd(history: timeline.history &+ 1, index: log.forkIndex)
+    }
+
+    /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
+    private func write(_ frames: [UInt8], as name: ChangesName) throws {
+        let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
+        try workers.run { [context] job in
+            try context.store.checkSpace(for: UInt64(frames.count) + reserve)
+            try context.store.write(name.path, for: context.options.recipients) { append in
+                for start in stride(from: 0, to: frames.count, by: 1 << 20) {
+                    try job.proceed()
+                    try append(Array(frames[start...].prefix(1 << 20)))
+                }
+            }
+        }
+    }
+
+    /// Replaces the small objects by one. If that fails, they stay as they are until they expire.
+    private func merge() throws {
+        let (names, frames) = exchange(&small, with: ([], []))
+        guard names.count > 1, let first = names.first, var merged = names.last else { return }
+        merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
+        try write(frames, as: merged)
+        // A bucket takes seconds for so many, and the next changes must not wait.
+        OwnedThread(name: "backup-io") { [store = context.store] in
+            for name in names where (try? store.remove(name.path)) == nil { return }
+        }.detach()
+    }
+
+}

@@ -1,0 +1,84 @@
+// Decides which member archives the changes, and where it continues. Pure.
+
+import MoonraftBase
+import MoonraftRaftCore
+import MoonraftReplica
+
+/// Tells since when an index has been behind this member's own.
+struct LagMeter {
+    private var sample: (index: LogIndex, at: Instant)?
+
+    /// The last time at which this member had applied nothing beyond `index`, as far as the calls show; nil if there was none.
+    private(set) var caughtUpAt: Instant?
+
+    /// Returns how long the oldest entry that `index` is known to lack has been applied.
+    @discardableResult
+    mutating func note(_ index: LogIndex, applied: LogIndex, now: Instant) -> Duration {
+        if index >= applied {
+            sample = nil
+            caughtUpAt = now
+            return .zero
+        }
+        if let sample, index < sample.index { return now - sample.at }
+        caughtUpAt = sample?.at ?? caughtUpAt
+        sample = (applied, now)
+        return .zero
+    }
+}
+
+/// Whether it is this member's turn. The first in rank always archives. Each other member stands in when none before it has
+/// archived an entry in time, and until one of them does again.
+struct ShippingTurn {
+    /// How long a member waits for each member ranked before it, beyond the interval.
+    private static let patience = Duration.seconds(2)
+
+    private var lag = LagMeter()
+    private var isMine = false
+
+    mutating func isMine(_ view: BackupView, applied: LogIndex, options: BackupOptions, now: Instant) -> Bool {
+        if options.everyMember { return true }
+        // Without a leader, the last entries are worth all the more.
+        guard let predecessors = view.predecessors else { return isMine }
+        let archived = predecessors.compactMap { view.archived[$0]?.index }.max() ?? 0
+        let waited = lag.note(archived, applied: applied, now: now)
+        isMine = predecessors.isEmpty || waited > options.changeInterval + Self.patience * predecessors.count
+        return isMine
+    }
+}
+
+/// The end of a history in the archive.
+struct ArchiveEnd: Equatable {
+    var history: UInt32
+    /// The last entry; 0 if there is none.
+    var index: LogIndex
+    /// Since this entry there is no gap.
+    var runStart: LogIndex
+
+    init(history: UInt32, index: LogIndex) {
+        self.history = history
+        self.index = index
+        runStart = index + 1
+    }
+
+    init(of timeline: Timeline) {
+        self.init(history: timeline.history, index: timeline.bases.compactMap(\.index).min() ?? 0)
+        guard let (first, last) = timeline.runs.last, last.indexes.upperBound > index else { return }
+        index = last.indexes.upperBound
+        runStart = first
+    }
+}
+
+extension Timeline {
+    /// Whether a log cannot be the continuation of these objects: the cluster has gone back to an older state, or a member has been
+    /// forced to continue alone.
+    ///
+    /// - Parameter log: from the last archived entry on, of a member that has caught up since the archive was listed.
+    func isLeft(by log: AppliedLog) -> Bool {
+        let indexes = bases.compactMap(\.index) + changes.map(\.indexes.upperBound)
+        if indexes.contains(where: { $0 > log.index || $0 <= log.forkIndex }) { return true }
+        guard let last = runs.last?.last, let own = log.entries.first, own.index == last.indexes.upperBound else {
+            return false
+        }
+        return ChangesName.checksum(of: own) != last.checksum
+    }
+}

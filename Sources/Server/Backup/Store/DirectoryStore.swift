@@ -1,0 +1,96 @@
+import CMoonraftSupport
+import Glibc
+import MoonraftDisk
+import MoonraftNode
+
+/// An archive in a directory, which may be on another machine.
+struct DirectoryStore: ObjectStore {
+    /// The end of a file's name until the file is complete.
+    static let unfinished = ".part"
+    private static let readBytes = 1 << 20
+
+    let location: String
+    let canHang = true
+    private let disk = PosixDisk()
+
+    init(location: String) { self.location = location }
+
+    /// The store in which a path is an object.
+    static func holding(_ path: String) -> (store: DirectoryStore, name: String) {
+        let name = path.split(separator: "/", omittingEmptySubsequences: false).last ?? ""
+        return (DirectoryStore(location: parentDirectory(of: path)), String(name))
+    }
+
+    /// Does not create the parent. If that is missing, a disk is probably not mounted.
+    func create() throws {
+        for path in [location, "\(location)/\(ChangesName.folder)"] where mkdir(path, 0o700) != 0 && errno != EEXIST {
+            throw DiskError(.createDirectory, path: path, .system(errno))
+        }
+    }
+
+    func list(_ folder: String) throws -> [String] {
+        do throws(DiskError) {
+            return try disk.list(folder.isEmpty ? location : "\(location)/\(folder)")
+        } catch {
+            if !folder.isEmpty, error.reason == .system(ENOENT) { return [] }
+            throw error
+        }
+    }
+
+    func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws {
+        let path = "\(location)/\(name)"
+        // A backup may be a symbolic link, unlike the files of a data directory.
+        let file = DiskFile(descriptor: moonraft_open(path, O_RDONLY, 0), path: path)
+        guard file.descriptor >= 0 else {
+            if errno == ENOENT { throw ArchiveError(missing: path) }
+            throw DiskError(.open, path: path, .system(errno))
+        }
+        defer { try? disk.close(file) }
+        var offset: UInt64 = 0
+        while case let bytes = try disk.read(file, at: offset, count: Self.readBytes), !bytes.isEmpty {
+            offset += UInt64(bytes.count)
+            try consume(bytes)
+        }
+    }
+
+    func beginUpload(_ name: String) throws -> any Upload { try FileUpload(to: "\(location)/\(name)") }
+
+    func remove(_ name: String) throws {
+        let path = "\(location)/\(name)"
+        if unlink(path) != 0, errno != ENOENT { throw DiskError(.remove, path: path, .system(errno)) }
+    }
+
+    func checkSpace(for bytes: UInt64) throws { try DiskSpace.check(location, for: bytes) }
+}
+
+private struct FileUpload: Upload {
+    /// How much may wait for the disk. The final sync has no progress to report, so it must be short.
+    private static let maxUnwrittenBytes: UInt64 = 8 << 20
+
+    private let disk = PosixDisk()
+    private let path: String
+    private var file: FileReplacement
+    private var writtenBytes: UInt64 = 0
+
+    init(to path: String) throws {
+        self.path = path
+        file = try FileReplacement(of: path, suffix: DirectoryStore.unfinished, on: disk)
+    }
+
+    mutating func append(_ bytes: [UInt8]) throws {
+        try file.append(bytes)
+        guard file.size - writtenBytes >= Self.maxUnwrittenBytes else { return }
+        try disk.writeBack(file.file, at: writtenBytes, count: file.size - writtenBytes, wait: true)
+        writtenBytes = file.size
+    }
+
+    mutating func finish(check: (String) throws -> Void) throws {
+        try disk.synchronize(file.file)
+        // The check then reads the disk, not this machine's memory.
+        posix_fadvise(file.file.descriptor, 0, 0, POSIX_FADV_DONTNEED)
+        try check(file.file.path)
+        try file.commit(syncing: .fileAndDirectory)
+    }
+
+    mutating func abandon() { file.discard() }
+}

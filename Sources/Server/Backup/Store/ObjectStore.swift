@@ -1,0 +1,105 @@
+import MoonraftCryptography
+
+/// Why an archive cannot be read or written: one line for an operator.
+package struct ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
+    package let description: String
+    /// The object does not exist. A member may have merged it into another one.
+    var isMissingObject = false
+
+    package init(_ description: String) { self.description = description }
+
+    init(missing object: String) {
+        description = "\(object) does not exist"
+        isMissingObject = true
+    }
+}
+
+/// A directory or a bucket. Its objects never change. All calls block, and any thread may make them.
+package protocol ObjectStore: Sendable {
+    /// For messages.
+    var location: String { get }
+    /// Whether a call can block for good.
+    var canHang: Bool { get }
+
+    /// Prepares the store for writing.
+    func create() throws
+    /// The names in a folder, without the folder's own name. The top has the name "".
+    func list(_ folder: String) throws -> [String]
+    /// Passes an object on in pieces.
+    func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws
+    func beginUpload(_ name: String) throws -> any Upload
+    /// Succeeds also if the object does not exist.
+    func remove(_ name: String) throws
+    /// - Throws: `DiskSpace.Missing` if the store has no room for so many bytes.
+    func checkSpace(for bytes: UInt64) throws
+}
+
+/// An object on its way. It appears under its name only when it is complete and durable.
+package protocol Upload {
+    mutating func append(_ bytes: [UInt8]) throws
+    /// - Parameter check: gets the path of the complete object if that is a file, before the object appears.
+    mutating func finish(check: (_ path: String) throws -> Void) throws
+    mutating func abandon()
+}
+
+/// Where an archive is, and how to reach it.
+package struct ArchiveLocation: Equatable, Sendable {
+    /// A path, or `s3://BUCKET/PREFIX`.
+    package var text = ""
+    package var s3Endpoint = ""
+    package var s3Region = ""
+
+    package init() {}
+
+    /// Checks the settings, and does not use the store yet.
+    package func open(environment: [String: String]) throws(ArchiveError) -> any ObjectStore {
+        if text.hasPrefix(S3Store.scheme) { return try S3Store(self, environment: environment) }
+        guard text.firstRange(of: "://") == nil else {
+            throw ArchiveError("\"\(text)\" is neither a directory nor s3://BUCKET/PREFIX")
+        }
+        return DirectoryStore(location: text)
+    }
+}
+
+extension ObjectStore {
+    /// Writes an object, encrypted if there are recipients.
+    ///
+    /// - Parameters:
+    ///   - produce: passes the content to its argument.
+    ///   - check: as in ``Upload/finish(check:)``.
+    func write(
+        _ name: String, for recipients: [AgeRecipient], _ produce: (@escaping ([UInt8]) throws -> Void) throws -> Void,
+        check: (_ path: String) throws -> Void = { _ in }
+    ) throws {
+        var upload = try beginUpload(name)
+        var encryptor = AgeEncryptor(for: recipients)
+        do {
+            try produce { try upload.append(encryptor?.update($0) ?? $0) }
+            if let last = encryptor.take()?.finish() { try upload.append(last) }
+            try upload.finish(check: check)
+        } catch {
+            upload.abandon()
+            throw error
+        }
+    }
+
+    /// Reads an object, and decrypts it if it is encrypted. The pieces are complete only if this returns.
+    func read(_ name: String, with identities: [AgeIdentity], _ consume: ([UInt8]) throws -> Void) throws {
+        var decryptor: AgeDecryptor?
+        var isFirst = true
+        do {
+            try read(name) { bytes in
+                if exchange(&isFirst, with: false), bytes.starts(with: AgeHeader.intro) {
+                    if identities.isEmpty {
+                        throw ArchiveError("\(location)/\(name) is encrypted; name a secret key with --identity")
+                    }
+                    decryptor = AgeDecryptor(with: identities)
+                }
+                try consume(try decryptor?.update(bytes) ?? bytes)
+            }
+            if let last = try decryptor.take()?.finish() { try consume(last) }
+        } catch let error as AgeError {
+            throw ArchiveError("\(location)/\(name): \(error)")
+        }
+    }
+}

@@ -1,0 +1,39 @@
+// HTTP requests with AWS's signatures by libcurl, and their XML by expat. Swift cannot call libcurl's variadic functions.
+#ifndef MOONRAFT_CCURL_H
+#define MOONRAFT_CCURL_H
+
+#include <stddef.h>
+
+// A client that keeps its connections. One thread at a time may use it.
+typedef struct moonraft_curl moonraft_curl;
+
+// NULL if libcurl cannot start.
+moonraft_curl *moonraft_curl_create(void);
+void moonraft_curl_free(moonraft_curl *client);
+
+// These add to the next request. `scope` is "aws:amz:REGION:SERVICE".
+void moonraft_curl_add_header(moonraft_curl *client, const char *line);
+void moonraft_curl_sign(moonraft_curl *client, const char *scope, const char *key_id, const char *secret);
+void moonraft_curl_trust(moonraft_curl *client, const char *authorities_file);
+
+// Its pointers are valid until the next request.
+typedef struct {
+    // 0 if there was no complete response. `error` says why.
+    long status;
+    const char *error;
+    const char *etag;
+    const void *body;
+    size_t count;
+} moonraft_curl_response;
+
+// Blocks until the response is complete, or the server has been silent for `silence_seconds`. It follows no redirects, and takes
+// proxies from the usual variables. Only PUT and POST send the body.
+moonraft_curl_response moonraft_curl_send(
+    moonraft_curl *client, const char *method, const char *url, const void *body, size_t count, size_t max_response_bytes,
+    long silence_seconds);
+
+// Calls `found` at the end of each element, with its name and the text since the last tag. Returns 0 if the XML is malformed.
+int moonraft_xml_elements(
+    const void *xml, int count, void *context, void (*found)(void *context, const char *name, const char *text, size_t count));
+
+#endif

@@ -1,0 +1,117 @@
+import MoonraftBase
+import MoonraftRaftCore
+import Testing
+
+@testable import MoonraftBackup
+@testable import MoonraftReplica
+
+/// What the names in an archive say, and who continues it. In these tests, time and revision are equal to the index.
+struct ArchiveTests {
+    private func base(_ index: LogIndex) -> BackupName {
+        var name = BackupName(cluster: 7, time: Int64(index), revision: Int64(index), history: 1, writer: 1)
+        name.index = index
+        return name
+    }
+
+    private func entry(_ index: LogIndex, term: Term = 2) -> Entry { Entry(index: index, term: term, data: [1, 2]) }
+
+    private func changes(_ indexes: ClosedRange<LogIndex>) -> ChangesName {
+        ChangesName(
+            cluster: 7, time: Int64(indexes.upperBound), revision: Int64(indexes.upperBound), history: 1, writer: 1,
+            indexes: indexes, checksum: ChangesName.checksum(of: entry(indexes.upperBound)), isEncrypted: true)
+    }
+
+    private func timeline(bases: [LogIndex], _ ranges: ClosedRange<LogIndex>...) -> Timeline {
+        Timeline(history: 1, bases: bases.map(base), changes: ranges.map(changes))
+    }
+
+    private func view(_ member: MemberID, archived: [MemberID: LogIndex] = [:]) -> BackupView {
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = 1
+        return BackupView(
+            member: member, leader: 3, voters: [1, 2, 3], reachable: [1, 2, 3], peerInfo: peerInfo,
+            archived: archived.mapValues { ChangesAnnouncement(index: $0, isRestorable: true) })
+    }
+
+    @Test func namesCanBeReadBack() {
+        var encrypted = base(5)
+        encrypted.recipients = 0xAB
+        #expect(encrypted.text == "moonraft-7-19700101T000005Z-r5-1-1-i5-kab.db.age")
+        #expect(BackupName(encrypted.text) == encrypted && ChangesName(changes(3...9).text) == changes(3...9))
+        #expect(ChangesName(changes(3...9).text.replacing("i3-", with: "i30-")) == nil)
+    }
+
+    @Test func aWindowEndsAtAGapAndOverlapsDoNotMatter() {
+        let timeline = timeline(bases: [5, 15, 42, 70], 2...10, 8...12, 11...30, 41...50)
+        #expect(timeline.windows.map { $0.start.revision...$0.end.revision } == [5...30, 42...50, 70...70])
+        #expect(timeline.next(after: 10) == changes(11...30) && timeline.next(after: 30) == nil)
+        #expect(!timeline.endsWithoutBase && self.timeline(bases: [5], 2...10, 12...20).endsWithoutBase)
+    }
+
+    @Test func onlyChangesBeforeTheOldestBaseOrInsideOthersAreObsolete() {
+        let timeline = timeline(bases: [12], 2...10, 11...13, 14...15, 14...20, 16...20, 19...21, 30...31)
+        #expect(timeline.obsoleteChanges.map(\.indexes) == [2...10, 14...15, 16...20])
+    }
+
+    @Test func retentionKeepsTheBaseThatItsOldestSecondNeeds() {
+        var options = BackupOptions()
+        options.keep = 1
+        options.retentionSeconds = 250
+        let names = [100, 200, 300, 400, 500].map(base)
+        let plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
+        #expect(plan.expired(after: base(500)) == [base(100)])
+        #expect(plan.dispensable(at: 500) == names.dropLast())
+    }
+
+    @Test func aRunningClusterDoesNotFollowTheHistoryThatItsCopyHasBegun() {
+        var copy = base(9)
+        copy.history = 3
+        func history(known: Set<UInt32>) -> UInt32 {
+            let files = [base(5).text, copy.text]
+            return BackupPlan(files, cluster: 7, view: view(1), known: known, options: BackupOptions()).timeline.history
+        }
+        #expect(history(known: [1]) == 1)
+        #expect(history(known: []) == 3, "after a start, a deleted history between them revives none")
+    }
+
+    @Test func aLogThatHasGoneBackOrWasForcedLeavesItsTimeline() {
+        func isLeft(at index: LogIndex, term: Term = 2, forkIndex: LogIndex = 0) -> Bool {
+            let log = AppliedLog(
+                entries: [entry(10, term: term)], index: index, revision: 1, runningHash: 0, forkIndex: forkIndex)
+            return timeline(bases: [5], 2...10).isLeft(by: log)
+        }
+        #expect(!isLeft(at: 10) && !isLeft(at: 20, forkIndex: 1))
+        #expect(isLeft(at: 9) && isLeft(at: 20, term: 3) && isLeft(at: 20, forkIndex: 15))
+    }
+
+    @Test func theNextMemberStandsInWhileTheFirstArchivesNothing() {
+        var turn = ShippingTurn()
+        let steps: [(second: Int, applied: LogIndex, archived: LogIndex)] = [
+            (0, 10, 10), (1, 20, 10), (2, 30, 20), (5, 40, 20), (6, 50, 20), (7, 60, 20), (8, 70, 60),
+        ]
+        let turns = steps.map {
+            turn.isMine(
+                view(2, archived: [1: $0.archived]), applied: $0.applied, options: BackupOptions(),
+                now: .distantPast + .seconds($0.second))
+        }
+        #expect(turns == [false, false, false, false, true, true, false])
+    }
+
+    @Test func framesCanBeJoinedAndDamageIsNoticed() throws {
+        let entries = [entry(4), Entry(index: 5, term: 3, kind: .configChange, data: []), entry(6, term: 3)]
+        let first = ChangeFrame.encode(entries[..<2], cluster: 7, runningHash: 1)
+        var joined = (first + ChangeFrame.encode(entries[2...], cluster: 7, runningHash: 0))[...]
+        let frames = [try ChangeFrame(takingFrom: &joined), try ChangeFrame(takingFrom: &joined)]
+        #expect(frames.flatMap(\.entries) == entries && frames.map(\.runningHash) == [1, 0] && joined.isEmpty)
+        var cut = first.dropLast()
+        #expect(throws: ArchiveError.self) { try ChangeFrame(takingFrom: &cut) }
+    }
+
+    @Test func credentialsComeFromTheirProfileAndNeverBreakAHeader() {
+        let text =
+            "[default]\naws_access_key_id=a\n\n[other]\r\nAWS_ACCESS_KEY_ID = b\r\naws_secret_access_key = c=\r\n"
+        #expect(AWSCredentials(profile: "default", in: text) == nil)
+        #expect(AWSCredentials(profile: "other", in: text) == AWSCredentials(keyID: "b", secret: "c=", token: nil))
+        #expect(AWSCredentials(keyID: "a", secret: "b", token: "c\nd") == nil)
+    }
+}

@@ -1,0 +1,134 @@
+"""`moonctl undo` makes a prefix what it was, on the production profile (docs/operating/undo.md)."""
+
+import json
+import re
+import time
+from datetime import datetime, timezone
+
+import pytest
+
+from archives import age_key, await_revision
+from harness import eventually, prefix_end, put_op
+from production import Production
+from shop import ctl
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+
+
+@pytest.fixture(scope="module")
+def production(tmp_path_factory, binary):
+    directory = tmp_path_factory.mktemp("undo")
+    flags = ["--backup.folder", str(directory / "archive"), "--backup.recipients", age_key(directory / "key")]
+    with Production(directory, flags) as made:
+        yield made.start()
+
+
+@pytest.fixture(scope="module")
+def member(production):
+    return production.follower()
+
+
+@pytest.fixture(scope="module")
+def root(member):
+    with member.client() as client:
+        yield client
+
+
+def values(client, prefix):
+    return {pair.key: pair.value for pair in client.prefix(prefix).kvs}
+
+
+def undo(member, *arguments):
+    return ctl(member, "undo", *map(str, arguments), check=False, timeout=60)
+
+
+def test_a_prefix_returns_to_a_time_and_watchers_and_the_audit_follow(member, root):
+    for key in (b"/a/deleted", b"/a/changed", b"/a/same"):
+        root.put(key, b"old")
+    before = values(root, b"/a/")
+    second = int(time.time()) + 1
+    time.sleep(second - time.time() + 0.02)
+    root.delete(b"/a/deleted")
+    for key in (b"/a/changed", b"/a/created", b"/beside"):
+        root.put(key, b"new")
+    moment = datetime.fromtimestamp(second, timezone.utc).isoformat()
+
+    asked = undo(member, "/a/", "--to", moment)
+    assert asked.stdout.splitlines()[:3] == ["- /a/created", "+ /a/deleted (3 B)", "~ /a/changed (3 B to 3 B)"]
+    assert asked.returncode == 1 and "--yes" in asked.stderr and values(root, b"/a/") != before
+    with root.watch() as watch:
+        watch.open(b"/a/", prefix_end(b"/a/"))
+        assert undo(member, "/a/", "--to", moment, "--yes").stdout.endswith("Undid 3 of 3 keys\n")
+        assert len(watch.events(3)) == 3
+    assert values(root, b"/a/") == before and root.get(b"/beside").value == b"new"
+    eventually(lambda: "txn" in ctl(member, "audit", "--prefix=/a/deleted", "--writes").stdout, 20)
+    assert "0 to create, 0 to change, 0 to delete" in undo(member, "/a/", "--to", moment).stdout
+
+
+def test_a_change_since_the_preview_stays_and_an_interrupted_undo_continues(member, root):
+    keys = [b"/b/%03d" % number for number in range(200)]
+    for first in range(0, 200, 100):
+        root.txn(success=[put_op(key, b"old") for key in keys[first:first + 100]])
+    good = root.revision()
+    root.delete(b"/b/", prefix_end(b"/b/"))
+    preview = undo(member, "/b/", "--to", good, "--dry-run")
+    assert len(preview.stdout.splitlines()) == 201 and not values(root, b"/b/")
+    root.put(keys[0], b"old")
+    root.put(keys[70], b"somebody's")
+
+    result = undo(member, "/b/", *re.search(r"--to r.*", preview.stderr)[0].split(), "--yes")
+    assert result.returncode == 1 and "not atomic" in result.stderr
+    assert result.stdout.splitlines()[-2:] == [
+        "! /b/070 stays as it is, because it has changed since the preview", "Undid 199 of 200 keys"]
+    assert values(root, b"/b/") == dict.fromkeys(keys, b"old") | {keys[70]: b"somebody's"}
+
+
+def test_a_key_keeps_a_lease_that_lives_and_returns_without_one_that_is_gone_only_on_request(member, root):
+    living, gone = root.grant(600).ID, root.grant(600).ID
+    root.put(b"/c/living", lease=living)
+    good = root.put(b"/c/gone", lease=gone).header.revision
+    root.delete(b"/c/living")
+    root.revoke(gone)
+    assert "! /c/gone stays as it is, because its lease is gone" in undo(member, "/c/", "--to", good, "--yes").stdout
+    assert {pair.key: pair.lease for pair in root.prefix(b"/c/").kvs} == {b"/c/living": living}
+    undo(member, "/c/", "--to", good, "--yes", "--without-leases")
+    assert root.get(b"/c/gone").lease == 0
+
+
+def test_a_policy_rejects_one_key_and_the_others_return(member, root):
+    root.put(b"/policy/few/a")
+    root.put(b"/policy/few/b")
+    good = root.put(b"/policy/free").header.revision
+    root.delete(b"/policy/few/b")
+    root.delete(b"/policy/free")
+    root.put(b"/policy/few/other")
+    result = undo(member, "/policy/", "--to", good, "--yes", "--match", "*/b", "--match", "*/free")
+    assert result.returncode == 1 and re.search("! /policy/few/b was rejected: .*quota", result.stdout)
+    assert sorted(values(root, b"/policy/")) == [b"/policy/few/a", b"/policy/few/other", b"/policy/free"]
+
+
+def test_objects_of_kubernetes_return_after_their_owners_each_in_a_revision_of_its_own(member, root):
+    keys = [b"/registry/namespaces/shop", b"/registry/replicasets/shop/web", b"/registry/pods/shop/web-1"]
+    for key in keys:
+        good = root.put(key, json.dumps({"kind": "Object"}).encode()).header.revision
+    root.delete(b"/registry/", prefix_end(b"/registry/"))
+    undo(member, "/registry/", "--to", good, "--yes")
+    first, *_ = revisions = [root.get(key).mod_revision for key in keys]
+    assert revisions == [first, first + 1, first + 2]
+
+
+def test_what_is_compacted_comes_from_the_archive_or_from_a_backup(production, member, root, tmp_path):
+    archive, key, file = production.directory / "archive", production.directory / "key", tmp_path / "backup.db"
+    good = root.put(b"/d/key", b"good").header.revision
+    root.put(b"/d/key", b"saved")
+    ctl(member, "snapshot", "save", str(file))
+    root.compact(root.delete(b"/d/key").header.revision)
+    refused = undo(member, "/d/", "--to", good, "--yes")
+    assert refused.returncode == 1 and "compacted" in refused.stderr and "--from" in refused.stderr
+
+    await_revision(root.revision(), archive)
+    for source, expected in ((["--to", good, "--from", archive, "--identity", key], b"good"),
+                             (["--to", "newest", "--from", file], b"saved"), (["--to", good, "--from", file], b"good")):
+        result = undo(member, "/d/", "--yes", *source)
+        assert result.returncode == 0, result.stderr
+        assert values(root, b"/d/") == {b"/d/key": expected}

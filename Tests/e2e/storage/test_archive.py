@@ -1,0 +1,377 @@
+"""The archive of backups holds every second, in a directory or a bucket, and a restore returns to any of them
+(docs/operating/backups.md).
+
+Method: a test notes what the cluster has at each revision, and compares that with what the archive gives.
+"""
+
+import itertools
+import os
+import random
+import shutil
+import threading
+import time
+from datetime import datetime, timezone
+
+import grpc
+import pytest
+
+from accounts import FLAGS as CHEAP_HASHES
+from archives import Bucket, age_key, archived_keys, await_revision, backup, changes, restored, windows
+from backup_files import backups, metric
+from cluster import Cluster
+from harness import SERVER_BINARY, Server, eventually, moonctl_binary, run
+from production import Production
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
+
+QUICK = ["--backup.change-interval", "100ms"]
+
+
+@pytest.fixture
+def start(tmp_path):
+    servers = []
+
+    def start(location, *flags, env=None):
+        servers.append(Server(tmp_path, flags=["--backup.folder", str(location), *QUICK, *flags], env=env).start())
+        return servers[-1]
+
+    yield start
+    for server in servers:
+        server.stop()
+
+
+@pytest.fixture(scope="module")
+def shared_bucket(tmp_path_factory):
+    bucket = Bucket(tmp_path_factory.mktemp("bucket"))
+    yield bucket
+    bucket.close()
+
+
+@pytest.fixture
+def bucket(shared_bucket):
+    shared_bucket.fault = lambda *_: None
+    shared_bucket.requests.clear()
+    return shared_bucket
+
+
+def everything(client, **fields):
+    return {pair.key: pair.value for pair in client.range(b"\0", b"\0", **fields).kvs}
+
+
+def next_second():
+    """Waits for the beginning of a second, and returns it as a point."""
+    second = int(time.time()) + 1
+    time.sleep(second - time.time() + 0.02)
+    return datetime.fromtimestamp(second, timezone.utc).isoformat()
+
+
+def archived_put(server, directory, key, value=b"1"):
+    revision = server.client().put(key, value).header.revision
+    await_revision(revision, directory)
+    return revision
+
+
+# ---- Restoring ----
+
+def test_a_time_and_a_revision_are_restored_with_their_leases(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    client = server.client()
+    eventually(lambda: backups(directory), 30)
+    lease = client.grant(600).ID
+    client.put(b"leased", b"1", lease=lease)
+    revision = client.put(b"kept", b"old").header.revision
+    moment = next_second()
+    client.revoke(lease)
+    client.put(b"kept", b"new")
+    client.compact(client.revision())
+    archived_put(server, directory, b"last")
+
+    for name, point in (("time", moment), ("revision", "r%d" % revision)):
+        again = restored(tmp_path / name, directory, "--to", point)
+        try:
+            assert everything(again.client()) == {b"leased": b"1", b"kept": b"old"}
+            assert list(again.client().time_to_live(lease, keys=True).keys) == [b"leased"]
+            assert again.client().revision() > client.revision(), "revisions never repeat"
+        finally:
+            again.stop()
+    assert "ok, 2 keys at revision %d" % client.revision() in backup("verify", directory).stdout
+    late = backup("verify", directory, "--to", "2100-01-01", check=False)
+    assert late.returncode != 0 and "--to r%d restores it" % client.revision() in late.stderr
+
+
+def test_a_point_can_be_written_as_a_snapshot_for_etcd(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    eventually(lambda: backups(directory), 30)
+    revision = server.client().put(b"first").header.revision
+    archived_put(server, directory, b"second")
+    file = tmp_path / "etcd.db"
+    backup("restore", directory, "--to", revision, "--output", file, "--format", "etcd")
+    assert file.read_bytes()[16:20] == bytes.fromhex("edda0ced"), "the magic number of bbolt"
+    assert "1 keys, revision %d" % revision in run([SERVER_BINARY, "snapshot", "verify", file]).stdout
+
+
+def test_a_gap_or_a_damaged_object_is_an_error_that_names_the_last_good_point(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    eventually(lambda: backups(directory), 30)
+    good, *_ = [archived_put(server, directory, key) for key in (b"good", b"lost", b"later")]
+    server.kill()
+    victim = changes(directory)[-2]
+    content = victim.read_bytes()
+    for damage in (lambda: victim.write_bytes(content[:-5] + bytes([content[-5] ^ 1]) + content[-4:]),
+                   lambda: victim.write_bytes(b""), victim.unlink):
+        damage()
+        result = backup("restore", directory, "--data-dir", tmp_path / "new", check=False)
+        assert result.returncode != 0 and "--to r%d restores it" % good in result.stderr
+        assert not (tmp_path / "new").exists()
+        assert archived_keys(good, directory) == {b"good": b"1"}
+    assert "follow a gap" in backup("list", directory).stderr
+
+
+def test_users_and_plugins_return_from_an_encrypted_archive_of_the_production_profile(tmp_path):
+    directory, key = tmp_path / "archive", tmp_path / "key"
+    flags = ["--backup.folder", directory, "--backup.recipients", age_key(key), *QUICK]
+    with Production(tmp_path / "cluster", list(map(str, flags))) as production:
+        production.start()
+        production.follower().kill()
+        with production.leader().client() as root:
+            for number in range(20):
+                root.put(b"/policy/json/%d" % number, b"{}")
+            await_revision(root.revision(), directory)
+    assert "ok up to" in backup("verify", directory, "--all", "--identity", key).stdout
+    (tmp_path / "again").mkdir()
+    again = Server(tmp_path / "again", flags=CHEAP_HASHES)
+    backup("restore", directory, "--identity", key, *again.command()[1:])
+    again.spawn()
+    try:
+        def ctl(*arguments):
+            return run([moonctl_binary(), *again.ctl_flags, *production.members[0].ctl_flags[-2:], *arguments], check=False)
+        eventually(lambda: ctl("get", "/policy/json/19", "--print-value-only").stdout == "{}\n", 40, 0.2)
+        eventually(lambda: "key-validation" in ctl("put", "/policy/json/bad", "{").stderr, 40, 0.2)
+    finally:
+        again.stop()
+
+
+# ---- Encryption ----
+
+def test_age_reads_the_archive_and_a_member_cannot(start, tmp_path):
+    directory, keys = tmp_path / "archive", [tmp_path / name for name in ("ann", "bob", "new")]
+    ann, bob, new = map(age_key, keys)
+    server = start(directory, "--backup.recipients", "%s,%s" % (ann, bob))
+    server.client().put(b"large", os.urandom(200_000))
+    archived_put(server, directory, b"secret-key", b"secret-value")
+    assert not any(b"secret-" in file.read_bytes() for file in directory.rglob("*.age"))
+    assert "--identity" in backup("verify", directory, check=False).stderr
+    assert "none of the given identities" in backup("verify", directory, "--identity", keys[2], check=False).stderr
+    for key in keys[:2]:
+        assert archived_keys("newest", directory, "--identity", key)[b"secret-key"] == b"secret-value"
+        frames = run(["age", "--decrypt", "--identity", key, changes(directory)[-1]], text=False).stdout
+        assert b"secret-value" in run(["zstd", "--decompress"], stdin=frames, text=False).stdout
+    run(["age", "--decrypt", "--identity", keys[0], "--output", tmp_path / "plain.db", next(directory.glob("*.age"))])
+    run([SERVER_BINARY, "snapshot", "verify", tmp_path / "plain.db"])
+
+    # New recipients get a base backup at once, so they need no old key.
+    server.terminate()
+    server.flags[-1] = new
+    server.start()
+    eventually(lambda: metric(server, "moonraft_backup_successes_total"), 30)
+    archived_put(server, directory, b"later")
+    assert len(archived_keys("newest", directory, "--identity", keys[2])) == 3
+    backup("verify", directory, "--all", "--identity", keys[2], "--identity", keys[1])
+
+
+def test_a_saved_snapshot_is_encrypted_and_a_file_that_age_has_encrypted_is_restored(start, tmp_path):
+    server, key = start(tmp_path / "archive"), tmp_path / "key"
+    recipient = age_key(key)
+    server.client().put(b"key", os.urandom(300_000))
+    saved, plain, again = (tmp_path / name for name in ("saved.age", "plain.db", "again.age"))
+    run([moonctl_binary(), *server.ctl_flags, "snapshot", "save", saved, "--recipient", recipient])
+    assert "is encrypted" in run([SERVER_BINARY, "snapshot", "verify", saved], check=False).stderr
+    run(["age", "--decrypt", "--identity", key, "--output", plain, saved])
+    run(["age", "--recipient", age_key(tmp_path / "other"), "--recipient", recipient, "--output", again, plain])
+    assert archived_keys("newest", again, "--identity", key) == everything(server.client())
+
+
+@pytest.mark.parametrize("flags, message", [
+    (["--backup.recipients", "age1nonsense"], "not a public X25519 key"),
+    (["--backup.recipients", "AGE-SECRET-KEY-1HIDDEN"], "not the secret one"),
+    (["--backup.folder", "gs://bucket"], "neither a directory nor s3://"),
+    (["--backup.folder", "s3://bucket", "--backup.s3-endpoint", "minio:9000"], "must be http://")])
+def test_wrong_settings_are_rejected(flags, message):
+    result = run([SERVER_BINARY, "check", *flags], check=False)
+    assert result.returncode != 0 and message in result.stderr and "HIDDEN" not in result.stderr
+
+
+# ---- Keeping the archive in order ----
+
+def test_small_objects_are_merged_and_changes_expire_with_their_base(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory, "--backup.keep", "2")
+    eventually(lambda: backups(directory), 30)
+    revisions = [archived_put(server, directory, b"key", b"%d" % number) for number in range(4)]
+    server.terminate()
+    assert any(file.name.split("-")[5] == changes(directory)[0].name.split("-")[5] and "-r%d-" % revisions[-1] in file.name
+               for file in changes(directory)), "a stop merges what the member has written"
+    assert archived_keys(revisions[1], directory) == {b"key": b"1"}
+
+    server.flags += ["--backup.interval", "1s"]
+    server.start()
+    eventually(lambda: not any("-r%d-" % revisions[-1] in file.name for file in changes(directory)), 30)
+    assert len(windows(directory)) == 1, "a restart leaves no gap"
+
+
+def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    archived_put(server, directory, b"common")
+    server.terminate()
+    shutil.copytree(server.data, tmp_path / "copy")
+    server.start()
+    archived_put(server, directory, b"first")
+    server.terminate()
+    shutil.rmtree(server.data)
+    (tmp_path / "copy").rename(server.data)
+    server.start().client().put(b"second", b"1")
+    eventually(lambda: [last for _, last in windows(directory)] == [3, 3], 30)
+
+    assert "--history" in backup("verify", directory, check=False).stderr
+    histories = [line.split()[0] for line in backup("list", directory).stdout.splitlines()[1:]]
+    found = [sorted(archived_keys("newest", directory, "--history", history)) for history in histories]
+    assert sorted(found) == [[b"common", b"first"], [b"common", b"second"]]
+
+
+def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
+    directory = tmp_path / "archive"
+    with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
+        cluster.start()
+        survivor = cluster.wait_leader()
+        await_revision(survivor.client.put(b"before", b"1").header.revision, directory)
+        for member in cluster.list():
+            member.kill()
+        survivor.flags = ["--force-new-cluster"]
+        survivor.spawn()
+        eventually(survivor.status, 30)
+        await_revision(survivor.client.put(b"after", b"1").header.revision, directory)
+    assert backup("verify", directory, "--all").stdout.count("ok up to") >= 2
+
+
+def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    archived_put(server, directory, b"key")
+
+    def top():
+        return run([moonctl_binary(), *server.ctl_flags, "top", "--once"]).stdout
+    eventually(lambda: metric(server, "moonraft_backup_restorable_timestamp_seconds") > time.time() - 3, 20)
+    assert "Backups: the newest restorable point is" in top() and "fail" not in top()
+    directory.rename(tmp_path / "gone")
+    directory.write_text("")
+    server.client().put(b"key")
+    stuck = time.time()
+    eventually(lambda: "they fail on m1" in top(), 30)
+    assert metric(server, "moonraft_backup_restorable_timestamp_seconds") <= stuck
+
+
+# ---- Buckets ----
+
+def test_a_large_base_backup_goes_to_a_bucket_in_parts_with_credentials_that_rotate(start, bucket, tmp_path):
+    location, file = "s3://backups/large/with space+plus", tmp_path / "credentials"
+    profile = "[other]\naws_access_key_id = wrong\n[default]\naws_access_key_id = %s\naws_secret_access_key = s\n"
+    file.write_text(profile % "old")
+    server = start(location, "--backup.change-interval", "0", "--backup.interval", "2s", "--backup.keep", "2",
+                   env={**bucket.variables, "AWS_ACCESS_KEY_ID": "", "AWS_SHARED_CREDENTIALS_FILE": str(file)})
+    for number in range(18):
+        revision = server.client().put(b"%d" % number, os.urandom(1 << 20)).header.revision
+    file.write_text(profile % "new")
+    await_revision(revision, location, variables=bucket.variables)
+    expected = everything(server.client())
+    server.kill()
+    assert archived_keys("newest", location, variables=bucket.variables) == expected
+    signers = {headers["Authorization"].split("=")[1].split("/")[0] for _, path, headers in bucket.requests if "partNumber=3" in path}
+    assert "new" in signers and len(bucket.names("large/")) <= 3
+
+
+def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
+    (tmp_path / "token").write_text("a.token.of.kubernetes\n")
+    server = start("s3://backups/web", env={
+        **bucket.variables, "AWS_ACCESS_KEY_ID": "", "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token"),
+        "AWS_ROLE_ARN": "arn:aws:iam::123456789012:role/backups", "AWS_ENDPOINT_URL_STS": bucket.direct})
+    await_revision(server.client().put(b"key").header.revision, "s3://backups/web", variables=bucket.variables)
+    uploads = [headers for method, _, headers in bucket.requests if method == "PUT"]
+    assert uploads and all(headers["x-amz-security-token"] for headers in uploads)
+
+
+def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(start, bucket):
+    location, is_back = "s3://backups/gap", threading.Event()
+    server = start(location, "--limits.memory", "64MiB", env=bucket.variables)
+    client = server.client()
+    await_revision(client.put(b"before", b"1").header.revision, location, variables=bucket.variables)
+    bucket.fault = lambda *_: None if is_back.is_set() else is_back.wait() and 503
+    for _ in range(30):
+        last = client.put(b"large", os.urandom(1 << 20), timeout=10).header.revision
+    is_back.set()
+    await_revision(last, location, variables=bucket.variables)
+    (_, end), (begin, _) = windows(location, variables=bucket.variables)
+    inside = backup("verify", location, "--to", begin - 1, variables=bucket.variables, check=False)
+    assert "has a gap" in inside.stderr and "--to r%d restores it" % end in inside.stderr
+    assert "has a gap" in server.log_text()
+
+
+@pytest.mark.parametrize("rounds, points", [(3, 15), pytest.param(12, 100, marks=pytest.mark.long)])
+def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_members(tmp_path, bucket, monkeypatch, rounds, points):
+    location, key, chance = "s3://backups/faults-%d" % rounds, tmp_path / "key", random.Random(1)
+    for name, value in bucket.variables.items():
+        monkeypatch.setenv(name, value)
+    flags = ["--backup.folder", location, "--backup.recipients", age_key(key), "--backup.interval", "8s", "--backup.keep", "100"]
+    acknowledged, is_over = [], threading.Event()
+
+    def write(members):
+        for number in itertools.count():
+            if is_over.wait(0.005):
+                return
+            client, name = chance.choice(members).client, b"key/%d" % chance.randrange(50)
+            try:
+                reply = client.delete(name, timeout=1) if number % 5 == 0 else client.put(name, b"%d" % number, timeout=1)
+                acknowledged.append((time.time(), reply.header.revision))
+            except grpc.RpcError:
+                pass
+
+    def await_writes(count):
+        wanted = len(acknowledged) + count
+        eventually(lambda: len(acknowledged) >= wanted, 60)
+
+    with Cluster(tmp_path, 3, flags) as cluster:
+        cluster.start()
+        cluster.wait_leader()
+        await_revision(1, location)
+        writer = threading.Thread(target=write, args=(cluster.list(),), daemon=True)
+        writer.start()
+        for number in range(rounds):
+            bucket.fault = lambda *_: 500 if chance.random() < 0.3 else None
+            victim = cluster.wait_leader() if number % 2 else chance.choice(cluster.followers())
+            victim.kill()
+            await_writes(150)
+            victim.spawn()
+            bucket.fault = lambda *_: None
+            await_writes(150)
+        leader = cluster.wait_leader()
+        revisions = chance.sample(range(2, leader.client.revision()), points)
+        expected = {revision: everything(leader.client, revision=revision) for revision in revisions}
+        await_revision(leader.client.revision(), location)
+        await_writes(300)
+        destroyed = time.time()
+        for member in cluster.list():
+            member.kill()
+        is_over.set()
+        writer.join()
+
+    ((_, newest),) = windows(location)
+    lost = destroyed - min((when for when, revision in acknowledged if revision > newest), default=destroyed)
+    print("lost %.2f s of writes" % lost)
+    # The interval is 1 s. The rest is for a machine that other tests keep busy.
+    assert lost < 5
+    for revision, keys in expected.items():
+        assert archived_keys(revision, location, "--identity", key) == keys, revision
+    backup("verify", location, "--all", "--identity", key)
