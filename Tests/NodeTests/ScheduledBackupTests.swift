@@ -59,7 +59,7 @@ import Testing
             // It tells the others what is in the directory before the backup, and again after it.
             try waitFor { reported.all.count == 2 || thread.statistics.failures > 0 }
 
-            let files = try directory.list("backups").filter { $0 != ChangesName.folder }
+            let files = try directory.list("backups")
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [made.text]))
             #expect((made.revision, made.history, made.writer) == (5, own, own) && made.index != nil)

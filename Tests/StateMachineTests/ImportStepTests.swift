@@ -61,6 +61,17 @@ import Testing
         return account("authRoles", name, message { role.encode(into: &$0) })
     }
 
+    /// An undo to a time before the migration took the empty store for the state of that time.
+    @Test func theImportedRevisionsHaveNoTimes() {
+        var entry = Command.clusterVersion("3.6.0")
+        Command.stamp(&entry, second: 1_000)
+        _ = machine.apply(entry)
+        step(.begin)
+        step(.records, 3, [record()])
+        #expect(step(.finish) { $0.revision = 4 }.error == nil)
+        #expect(machine.state.times.revision(at: 500, current: 4) == nil && machine.state.times.seconds(of: 4) == nil)
+    }
+
     @Test func theResponseSaysWhereTheMigrationStandsAlsoAfterARestart() throws {
         #expect(step(.ask).body.isEmpty && step(.ask).error == nil)
         step(.begin)

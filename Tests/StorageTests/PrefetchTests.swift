@@ -27,9 +27,9 @@ import Testing
 
     /// The system does not report a loaded page.
     private func eventually(_ condition: () throws -> Bool) rethrows -> Bool {
-        let deadline = Instant.now + .seconds(60)
+        let deadline = ContinuousClock.now + .seconds(60)
         while try !condition() {
-            if Instant.now > deadline { return false }
+            if ContinuousClock.now > deadline { return false }
             usleep(100)
         }
         return true

@@ -161,7 +161,7 @@ extension Simulation {
             strict?.rejected(operation, error)
             trace.write(now, "#\(number) rejected: \(error)")
         case .leaseKeys, .leaseAccess, .dryRun, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
-            .committedToBackend, .defragmented:
+            .committedToBackend, .appliedLog, .defragmented:
             break
         }
         active[number] = nil

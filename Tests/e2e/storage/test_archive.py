@@ -169,7 +169,7 @@ def test_age_reads_the_archive_and_a_member_cannot(start, tmp_path):
         assert archived_keys("newest", directory, "--identity", key)[b"secret-key"] == b"secret-value"
         frames = run(["age", "--decrypt", "--identity", key, changes(directory)[-1]], text=False).stdout
         assert b"secret-value" in run(["zstd", "--decompress"], stdin=frames, text=False).stdout
-    run(["age", "--decrypt", "--identity", keys[0], "--output", tmp_path / "plain.db", next(directory.glob("*.age"))])
+    run(["age", "--decrypt", "--identity", keys[0], "--output", tmp_path / "plain.db", next(directory.glob("*.db.age"))])
     run([SERVER_BINARY, "snapshot", "verify", tmp_path / "plain.db"])
 
     # New recipients get a base backup at once, so they need no old key.
@@ -212,7 +212,7 @@ def test_small_objects_are_merged_and_changes_expire_with_their_base(start, tmp_
     eventually(lambda: backups(directory), 30)
     revisions = [archived_put(server, directory, b"key", b"%d" % number) for number in range(4)]
     server.terminate()
-    assert any(file.name.split("-")[5] == changes(directory)[0].name.split("-")[5] and "-r%d-" % revisions[-1] in file.name
+    assert any(file.name.split("-")[6] == changes(directory)[0].name.split("-")[6] and "-r%d-" % revisions[-1] in file.name
                for file in changes(directory)), "a stop merges what the member has written"
     assert archived_keys(revisions[1], directory) == {b"key": b"1"}
 
@@ -220,6 +220,31 @@ def test_small_objects_are_merged_and_changes_expire_with_their_base(start, tmp_
     server.start()
     eventually(lambda: not any("-r%d-" % revisions[-1] in file.name for file in changes(directory)), 30)
     assert len(windows(directory)) == 1, "a restart leaves no gap"
+
+
+def test_changes_that_disappear_from_the_archive_get_a_new_base_backup(start, tmp_path):
+    """The member trusted what it had written, and reported a fresh point until the next interval."""
+    directory = tmp_path / "archive"
+    server = start(directory)
+    eventually(lambda: backups(directory), 30)
+    revision = archived_put(server, directory, b"key")
+    changes(directory)[-1].unlink()
+    await_revision(revision, directory)
+    assert archived_keys("newest", directory) == {b"key": b"1"} and "objects have disappeared" in server.log_text()
+
+
+def test_an_undo_does_not_take_the_archive_of_another_cluster_unasked(start, tmp_path):
+    directory = tmp_path / "archive"
+    archived_put(start(directory), directory, b"key")
+    (tmp_path / "other").mkdir()
+    other = Server(tmp_path / "other").start()
+    try:
+        command = [moonctl_binary(), *other.ctl_flags, "undo", "", "--to", "newest", "--from", directory, "--yes"]
+        assert "--other-cluster" in run(command, check=False).stderr and not everything(other.client())
+        run([*command, "--other-cluster"])
+        assert everything(other.client()) == {b"key": b"1"}
+    finally:
+        other.stop()
 
 
 def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_path):

@@ -103,8 +103,8 @@ def await_revision(revision, *arguments, **options):
 
 def changes(directory):
     """The objects of changes, in the order of their first entries."""
-    files = [file for file in Path(directory).glob("changes/*") if file.suffix != ".part"]
-    return sorted(files, key=lambda file: int(file.name.split("-")[5][1:]))
+    files = [file for file in Path(directory).glob("changes-*") if file.suffix != ".part"]
+    return sorted(files, key=lambda file: int(file.name.split("-")[6][1:]))
 
 
 def restored(directory, *arguments, **options):

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftBase
 import MoonraftProgress
 import MoonraftText
 import MoonraftWire
@@ -41,6 +42,8 @@ struct UndoCommand: ClientCommand {
         completion: .file())
     var identity: [String] = []
     @Option(help: ArgumentHelp("The history to use, if the archive has several.", valueName: "id")) var history: String?
+    @Flag(help: "Accept an archive with another cluster id, such as that from before a restore.") var otherCluster =
+        false
     @Flag(help: "Also restore the keys whose lease is gone. They become permanent.") var withoutLeases = false
     @Option(
         help: ArgumentHelp("Continue the undo whose preview had this revision.", valueName: "revision"),
@@ -60,6 +63,12 @@ struct UndoCommand: ClientCommand {
         let session = try Session(self, printing: nil)
         let then = try await oldKeys(at: point, session)
         let now = try await keys(at: previewedAt ?? 0, session, ifCompacted: "Run the command without --previewed-at.")
+        guard [0, now.header.clusterID].contains(then.header.clusterID) || otherCluster else {
+            throw CommandError(
+                .error,
+                "the archive is that of cluster \(then.header.clusterID.hexadecimal), but this is cluster \(now.header.clusterID.hexadecimal)",
+                hint: "If that is intended, add --other-cluster.")
+        }
         var plan = UndoPlan(now: now.kvs, then: then.kvs)
         plan.lose(try await expired(plan.leases, session), makesPermanent: withoutLeases)
         preview(plan, from: now.header.revision, to: then.header.revision, session)
@@ -150,6 +159,7 @@ struct UndoCommand: ClientCommand {
                 throw error.cause == .compacted ? CommandError(error.code, error.message, hint: advice) : error
             }
             if request.revision == 0 { request.revision = page.header.revision }
+            result.header = page.header
             result.header.revision = request.revision
             result.kvs += page.kvs.filter { isSelected($0.key) }
             guard page.more, let last = page.kvs.last else { return result }

@@ -3,6 +3,8 @@ import MoonraftBase
 /// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678.db`, with ids in hexadecimal. That of an
 /// encrypted one ends with `-kRECIPIENTS.db.age`.
 package struct BackupName: Hashable, Sendable {
+    static let prefix = "moonraft-"
+
     package var cluster: UInt64
     /// The time as of which the data is current, in seconds since 1970.
     package var time: Int64
@@ -44,7 +46,7 @@ package struct BackupName: Hashable, Sendable {
 
     package var text: String {
         """
-        moonraft-\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
+        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
         \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """
     }

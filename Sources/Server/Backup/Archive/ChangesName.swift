@@ -2,10 +2,11 @@ import CMoonraftSupport
 import MoonraftBase
 import MoonraftRaftCore
 
-/// The name of an object with consecutive entries of the log: `CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`,
-/// in the folder `changes`. That of an encrypted one ends with `.age`. The other parts are those of a ``BackupName``.
+/// The name of an object with consecutive entries of the log:
+/// `changes-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`. That of an encrypted one ends with `.age`.
+/// The other parts are those of a ``BackupName``.
 struct ChangesName: Hashable, Sendable {
-    static let folder = "changes"
+    static let prefix = "changes-"
     /// Raft has no higher index.
     static let maxIndex: LogIndex = 1 << 62
 
@@ -23,12 +24,10 @@ struct ChangesName: Hashable, Sendable {
 
     var text: String {
         """
-        \(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\(writer.hexadecimal)-\
+        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\(writer.hexadecimal)-\
         i\(indexes.lowerBound)-\(indexes.upperBound)-\(checksum.hexadecimal).zst\(isEncrypted ? ".age" : "")
         """
     }
-
-    var path: String { "\(Self.folder)/\(text)" }
 
     static func checksum(of entry: Entry) -> UInt32 {
         moonraft_crc32c(UInt32(truncatingIfNeeded: entry.term), entry.data, entry.data.count)
@@ -38,7 +37,7 @@ struct ChangesName: Hashable, Sendable {
 extension ChangesName {
     /// Nil for any other file.
     init?(_ file: String) {
-        let parts = file.prefix { $0 != "." }.split(separator: "-")
+        let parts = file.dropFirst(Self.prefix.count).prefix { $0 != "." }.split(separator: "-")
         guard parts.count == 8, let cluster = UInt64(parts[0], radix: 16), let time = CompactTime.parse(parts[1]),
             let revision = Int64(parts[2].dropFirst()), let history = UInt32(parts[3], radix: 16),
             let writer = UInt32(parts[4], radix: 16), let first = LogIndex(parts[5].dropFirst()),

@@ -36,8 +36,8 @@ package struct Timeline: Sendable {
 
     /// All histories in a store, the one that was written last at the end.
     package static func all(in store: any ObjectStore) throws -> [Timeline] {
-        let bases = try store.list("").compactMap(BackupName.init)
-        let changes = try store.list(ChangesName.folder).compactMap(ChangesName.init)
+        let bases = try store.list(BackupName.prefix).compactMap(BackupName.init)
+        let changes = try store.list(ChangesName.prefix).compactMap(ChangesName.init)
         return Set(bases.map(\.history) + changes.map(\.history))
             .map { Timeline(history: $0, bases: bases, changes: changes) }
             .sorted { ($0.newest.time, $0.history) < ($1.newest.time, $1.history) }
@@ -87,6 +87,12 @@ package struct Timeline: Sendable {
     /// Whether the newest changes follow a gap, and no base backup follows that gap.
     package var endsWithoutBase: Bool {
         runs.last.map { run in !bases.contains { $0.index.map { $0 + 1 >= run.first } == true } } == true
+    }
+
+    /// The last entry that the newest base backup and its changes lead to; 0 without one.
+    var restorableIndex: LogIndex {
+        guard let index = bases.last?.index else { return 0 }
+        return max(index, runs.last { $0.first <= index + 1 }?.last.indexes.upperBound ?? 0)
     }
 
     /// The object that leads furthest from the state at an index.

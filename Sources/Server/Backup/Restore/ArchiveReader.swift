@@ -187,9 +187,11 @@ package struct ArchiveReader {
                 "the archive has a gap after entry \(index)", lastGood: state.description, state.revision)
         }
         if point != .newest {
-            throw Self.failure(
-                "the \(file == nil ? "archive" : "backup") does not reach \(point)", lastGood: state.description,
-                state.revision)
+            let reason =
+                file == nil
+                ? "the archive has no write at or after \(point); it is late, or the cluster is idle"
+                : "the backup ends before \(point)"
+            throw Self.failure(reason, lastGood: state.description, state.revision)
         }
     }
 
@@ -216,7 +218,7 @@ package struct ArchiveReader {
         var good = (description: state.description, revision: state.revision)
         func reading<Value>(_ name: ChangesName?, _ step: () throws -> Value) throws -> Value {
             do { return try step() } catch {
-                let reason = name.map { "\(store.location)/\($0.path): \(error)" } ?? "\(error)"
+                let reason = name.map { "\(store.location)/\($0.text): \(error)" } ?? "\(error)"
                 throw Self.failure(reason, lastGood: good.description, good.revision)
             }
         }
@@ -262,10 +264,10 @@ package struct ArchiveReader {
         while let history = timeline?.history, let name = timeline?.next(after: index) {
             var bytes: [UInt8] = []
             do {
-                try store.read(name.path, with: options.identities) {
+                try store.read(name.text, with: options.identities) {
                     bytes += $0
                     if bytes.count > Self.maxChangeBytes {
-                        throw ArchiveError("\(store.location)/\(name.path) is too long")
+                        throw ArchiveError("\(store.location)/\(name.text) is too long")
                     }
                 }
                 return (name, bytes)

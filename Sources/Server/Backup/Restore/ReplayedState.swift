@@ -21,6 +21,8 @@ package final class ReplayedState {
     /// The revision at which ``keys(withPrefix:_:)`` reads; nil for the newest.
     var earlierRevision: Int64?
 
+    /// 0 if the name of the backup does not tell.
+    private let clusterID: UInt64
     private let scratch: ScratchDirectory
     private let backend: Backend
     private let reader: LMDBRecordReader
@@ -28,6 +30,7 @@ package final class ReplayedState {
 
     /// Reads and checks a backup.
     init(_ name: String, in store: any ObjectStore, _ options: ArchiveReader.Options) throws {
+        clusterID = BackupName(name)?.cluster ?? 0
         scratch = try ScratchDirectory(in: options.scratchParent ?? ScratchDirectory.usualParent)
         let path = "\(scratch.path)/backup"
         try Self.download(name, from: store, to: path, options)
@@ -143,7 +146,10 @@ package final class ReplayedState {
             }
         }
         var writer = ByteWriter()
-        writer.nested(1) { $0.int64(3, revision) }
+        writer.nested(1) { header in
+            header.uint64(1, clusterID)
+            header.int64(3, revision)
+        }
         while !cursor.isAtEnd {
             try cursor.read(upTo: 1 << 20, reader: reader, into: &writer)
             try consume(exchange(&writer.bytes, with: []))

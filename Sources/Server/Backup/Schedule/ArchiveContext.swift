@@ -30,9 +30,11 @@ final class ArchiveContext: Sendable {
         /// The histories that earlier scans have found.
         var histories: Set<UInt32> = []
         /// The changes without a gap that this member continues; nil while it archives none.
-        var run: (history: UInt32, first: LogIndex)?
+        var run: ArchiveEnd?
         /// The index of the newest base backup in the history that the last scan has chosen.
         var base: (history: UInt32, index: LogIndex)?
+        /// The archive has lost objects up to this entry, which this member had written.
+        var lostThrough: LogIndex = 0
         /// Whether the changes have found no room.
         var needsRoom = false
 
@@ -44,7 +46,8 @@ final class ArchiveContext: Sendable {
         /// Whether the changes are of no use until there is a new base backup.
         var needsBase: Bool {
             guard let run else { return false }
-            return base.map { $0.history != run.history || $0.index + 1 < run.first } ?? true
+            return base.map { $0.history != run.history || $0.index + 1 < run.runStart || $0.index < lostThrough }
+                ?? true
         }
     }
 
@@ -83,22 +86,28 @@ final class ArchiveContext: Sendable {
 
     /// Lists the archive.
     ///
-    /// - Parameter listsChanges: false is enough to tell whether a base backup is due. A bucket charges for each page of a list.
+    /// - Parameter listsChanges: false is enough for a member that archives no changes. A bucket charges for each page of a list.
     func scan(on workers: StoreWorkers, listsChanges: Bool = true) throws -> BackupPlan {
-        let (bases, changes) = try workers.run { [store] job in
+        let written = progress.withLock { $0.needsBase || !listsChanges ? nil : $0.run }
+        let names = try workers.run { [store] job in
             try store.create()
-            let bases = try store.list("")
+            let bases = try store.list(BackupName.prefix)
             job.noteProgress()
-            return (bases, listsChanges ? try store.list(ChangesName.folder) : [])
+            return try bases + (listsChanges ? store.list(ChangesName.prefix) : [])
         }
         let view = view()
         return progress.withLock { progress in
             let plan = BackupPlan(
-                bases, changes: changes, cluster: node.clusterID, view: view, known: progress.histories,
+                names, cluster: node.clusterID, view: view, known: progress.histories,
                 options: options)
             let timeline = plan.timeline
             progress.histories = plan.histories
             progress.base = timeline.bases.last?.index.map { (timeline.history, $0) }
+            if let written, written.history == timeline.history, timeline.restorableIndex < written.index {
+                progress.lostThrough = written.index
+                node.report(
+                    .note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
+            }
             return plan
         }
     }
@@ -117,14 +126,13 @@ final class ArchiveContext: Sendable {
     func removeUnfinished() {
         let own = (node.clusterID, view().writer)
         try? makeWorkers().run { [store] _ in
-            func unfinished(in folder: String) throws -> [String] {
-                let suffix = DirectoryStore.unfinished
-                return try store.list(folder).filter { $0.hasSuffix(suffix) }.map { String($0.dropLast(suffix.count)) }
+            for file in try store.list("") where file.hasSuffix(DirectoryStore.unfinished) {
+                let name = String(file.dropLast(DirectoryStore.unfinished.count))
+                let writer =
+                    BackupName(name).map { ($0.cluster, $0.writer) }
+                    ?? ChangesName(name).map { ($0.cluster, $0.writer) }
+                if let writer, writer == own { try store.remove(file) }
             }
-            let bases = try unfinished(in: "").compactMap(BackupName.init).filter { ($0.cluster, $0.writer) == own }
-            let changes = try unfinished(in: ChangesName.folder).compactMap(ChangesName.init)
-                .filter { ($0.cluster, $0.writer) == own }
-            for name in bases.map(\.text) + changes.map(\.path) { try store.remove(name + DirectoryStore.unfinished) }
         }
     }
 

@@ -49,15 +49,14 @@ package struct BackupPlan: Sendable {
     private let options: BackupOptions
 
     /// - Parameters:
-    ///   - files: the names in the directory. Files of other clusters, and unrelated files, are ignored.
-    ///   - changes: the same for the folder of changes.
+    ///   - files: the names in the archive. Files of other clusters, and unrelated files, are ignored.
     ///   - known: histories that earlier scans have found. The member that confirmed them may be gone.
     package init(
-        _ files: [String], changes: [String] = [], cluster: UInt64, view: BackupView, known: Set<UInt32> = [],
+        _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [],
         options: BackupOptions
     ) {
         let all = files.compactMap { BackupName($0) }.filter { $0.cluster == cluster }
-        let allChanges = changes.compactMap { ChangesName($0) }.filter { $0.cluster == cluster }
+        let allChanges = files.compactMap { ChangesName($0) }.filter { $0.cluster == cluster }
         let written = all.map { ($0.history, $0.writer) } + allChanges.map { ($0.history, $0.writer) }
         // A running cluster hears from its members when its history ends. A later one that only the archive shows has been begun
         // by a copy of this cluster.

@@ -48,7 +48,7 @@ final class BaseBackups {
     /// Returns the seconds until the next scan.
     private func work() throws -> Int64 {
         let now = secondsSince1970()
-        let plan = try context.scan(on: workers, listsChanges: false)
+        let plan = try context.scan(on: workers, listsChanges: context.progress.withLock { $0.run != nil })
         if exchange(&place, with: plan.place) != plan.place { since = now }
         let newest = plan.newest(at: now)
         let times = [newest?.time] + (options.everyMember ? [] : context.view().reported.map(\.time))
@@ -173,7 +173,7 @@ final class BaseBackups {
 
     /// The base backups go first, so an interruption leaves no gap after one.
     private func remove(_ bases: [BackupName], _ plan: BackupPlan) throws {
-        try context.remove(bases.map(\.text) + plan.obsoleteChanges(without: bases).map(\.path), on: workers)
+        try context.remove(bases.map(\.text) + plan.obsoleteChanges(without: bases).map(\.text), on: workers)
     }
 
 }

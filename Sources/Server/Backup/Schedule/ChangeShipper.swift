@@ -24,7 +24,12 @@ final class ChangeShipper {
     private var due = Instant.distantPast
     /// Nil while it is another member's turn.
     private var end: ArchiveEnd? {
-        didSet { context.progress.withLock { $0.run = end.map { ($0.history, $0.runStart) } } }
+        didSet {
+            context.progress.withLock {
+                if end?.history != $0.run?.history { $0.lostThrough = 0 }
+                $0.run = end
+            }
+        }
     }
     /// The last objects of this member, without a gap, and their frames. It could not read them back.
     private var small: (names: [ChangesName], frames: [UInt8]) = ([], [])
@@ -167,7 +172,7 @@ final class ChangeShipper {
         let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
         try workers.run { [context] job in
             try context.store.checkSpace(for: UInt64(frames.count) + reserve)
-            try context.store.write(name.path, for: context.options.recipients) { append in
+            try context.store.write(name.text, for: context.options.recipients) { append in
                 for start in stride(from: 0, to: frames.count, by: 1 << 20) {
                     try job.proceed()
                     try append(Array(frames[start...].prefix(1 << 20)))
@@ -184,7 +189,7 @@ final class ChangeShipper {
         try write(frames, as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
         OwnedThread(name: "backup-io") { [store = context.store] in
-            for name in names where (try? store.remove(name.path)) == nil { return }
+            for name in names where (try? store.remove(name.text)) == nil { return }
         }.detach()
     }
 

@@ -23,19 +23,12 @@ struct DirectoryStore: ObjectStore {
 
     /// Does not create the parent. If that is missing, a disk is probably not mounted.
     func create() throws {
-        for path in [location, "\(location)/\(ChangesName.folder)"] where mkdir(path, 0o700) != 0 && errno != EEXIST {
-            throw DiskError(.createDirectory, path: path, .system(errno))
+        if mkdir(location, 0o700) != 0, errno != EEXIST {
+            throw DiskError(.createDirectory, path: location, .system(errno))
         }
     }
 
-    func list(_ folder: String) throws -> [String] {
-        do throws(DiskError) {
-            return try disk.list(folder.isEmpty ? location : "\(location)/\(folder)")
-        } catch {
-            if !folder.isEmpty, error.reason == .system(ENOENT) { return [] }
-            throw error
-        }
-    }
+    func list(_ prefix: String) throws -> [String] { try disk.list(location).filter { $0.hasPrefix(prefix) } }
 
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws {
         let path = "\(location)/\(name)"

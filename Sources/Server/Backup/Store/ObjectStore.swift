@@ -23,8 +23,8 @@ package protocol ObjectStore: Sendable {
 
     /// Prepares the store for writing.
     func create() throws
-    /// The names in a folder, without the folder's own name. The top has the name "".
-    func list(_ folder: String) throws -> [String]
+    /// The names that begin with a prefix.
+    func list(_ prefix: String) throws -> [String]
     /// Passes an object on in pieces.
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws
     func beginUpload(_ name: String) throws -> any Upload

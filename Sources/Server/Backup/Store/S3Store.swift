@@ -53,16 +53,17 @@ struct S3Store: ObjectStore {
 
     func checkSpace(for bytes: UInt64) {}
 
-    func list(_ folder: String) throws -> [String] {
-        let start = folder.isEmpty ? prefix : "\(prefix)\(folder)/"
-        var query = ["list-type": "2", "delimiter": "/", "prefix": start]
+    func list(_ start: String) throws -> [String] {
+        var query = ["list-type": "2", "delimiter": "/", "prefix": prefix + start]
         var names: [String] = []
         for _ in 0..<Self.maxPages {
             let page = try call("GET", nil, query).elements
             guard page["ListBucketResult"] != nil else {
                 throw ArchiveError("\(bucketURL) has sent no list of objects")
             }
-            names += page["Key", default: []].filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
+            names += page["Key", default: []].filter { $0.hasPrefix(prefix + start) }.map {
+                String($0.dropFirst(prefix.count))
+            }
             if page["IsTruncated"] != ["true"] { return names }
             guard let token = page["NextContinuationToken"]?.first else { break }
             query["continuation-token"] = token
