@@ -56,7 +56,7 @@ import Testing
             }
         }
         let error = #expect(throws: StoreWorkers.Timeout.self) { try workers.run { _ in } }
-        #expect(error?.description == "8 earlier attempts still hang in the directory")
+        #expect(error?.description == "8 earlier attempts still hang")
 
         for _ in 0..<StoreWorkers.maxThreads { directory.signal() }
         try waitFor { continued.all.count == StoreWorkers.maxThreads }

@@ -146,6 +146,7 @@ import Testing
         let cluster = try withHistory()
         let replica = try cluster.replica(1)
         try cluster.propose(Command.compact(revision: 601), by: 1)
+        try cluster.pass(ticks: 1)
         replica.slowDownCompaction(by: 1_000, now: cluster.now)
         let steps = replica.statistics.compactionSteps
         try cluster.pass(ticks: 20)

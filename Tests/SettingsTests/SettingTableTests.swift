@@ -15,7 +15,7 @@ import Testing
         var variables: Set<String> = []
         for setting in Setting.all {
             #expect(setting.section + "." + setting.name == setting.key)
-            #expect(setting.key.utf8.allSatisfy { $0 == 45 || $0 == 46 || (97...122).contains($0) }, "\(setting.key)")
+            #expect(setting.key.allSatisfy { "abcdefghijklmnopqrstuvwxyz0123456789-.".contains($0) }, "\(setting.key)")
             #expect(flags.insert(setting.key).inserted)
             if let flag = setting.flag {
                 #expect(flags.insert(flag.name).inserted, "\(flag.name)")

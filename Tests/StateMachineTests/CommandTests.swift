@@ -68,8 +68,8 @@ import Testing
         arguments: [
             [1], [1, 1, 0], [0, 1, 0, 0], [2, 1, 0, 0], [1, 0, 0, 0], [1, 24, 0, 0], [1, 255, 0, 0],
             [1, 1, 3, 0], [1, 1, 0, 4], [1, 1, 0, 4, 2, 7], [1, 1, 0, 8],
-            [1, 1, 0, 33] + [UInt8](repeating: 0, count: 40),
-            [1, 1, 0, 1],
+            [1, 1, 0, 65] + [UInt8](repeating: 0, count: 40),
+            [1, 1, 0, 1], [1, 1, 0, 32], [1, 1, 0, 32] + [UInt8](repeating: 0, count: 7),
             [1, 1, 0, 1] + [UInt8](repeating: 0, count: 15),
         ] as [[UInt8]])
     func otherHeadersAreUnknown(_ entry: [UInt8]) {

@@ -35,9 +35,12 @@ struct ArchiveOptions: ParsableArguments {
         completion: .settings)
     var arguments: [String] = []
 
-    func open(_ reading: ReadingOptions? = nil, steps: ProgressSteps? = nil) throws -> (
-        reader: ArchiveReader, location: String, settings: NodeConfiguration
-    ) {
+    /// - Parameter makesDataDirectory: the temporary database then goes beside that directory, so that it need not be copied.
+    func open(_ reading: ReadingOptions? = nil, steps: ProgressSteps? = nil, makesDataDirectory: Bool = false) throws
+        -> (
+            reader: ArchiveReader, location: String, settings: NodeConfiguration
+        )
+    {
         let flags = try file.flags(arguments, takesOperands: true)
         let settings = try LoadedConfiguration(flags).configuration
         var location = ArchiveLocation(settings)
@@ -48,7 +51,8 @@ struct ArchiveOptions: ParsableArguments {
         var options = ArchiveReader.Options { fail($0) }
         options.node = NodeOptions(settings)
         options.progress = steps?.move
-        options.scratchParent = reading?.scratchDir
+        let beside = URL(fileURLWithPath: options.node.dataDirectory).standardized.deletingLastPathComponent().path
+        options.scratchParent = reading?.scratchDir ?? (makesDataDirectory && access(beside, W_OK) == 0 ? beside : nil)
         options.identities = try reading?.identities() ?? []
         options.history = try history.map { text in
             guard let id = UInt32(text, radix: 16) else {
@@ -71,7 +75,9 @@ struct ReadingOptions: ParsableArguments {
     var identity: [String] = []
 
     @Option(
-        help: ArgumentHelp("Where the temporary, decrypted database goes. (default: TMPDIR)", valueName: "directory"),
+        help: ArgumentHelp(
+            "Where the temporary, decrypted database goes. (default: TMPDIR, or beside a new data directory)",
+            valueName: "directory"),
         completion: .directory)
     var scratchDir: String?
 
@@ -167,14 +173,17 @@ struct BackupRestoreCommand: ParsableCommand {
     func run() throws {
         let point = try reading.point()
         let steps = ProgressSteps()
-        let (reader, location, settings) = try archive.open(reading, steps: steps)
+        let (reader, location, settings) = try archive.open(reading, steps: steps, makesDataDirectory: output == nil)
         try check(settings)
         var reached = ""
         let state = try steps.run { try reader.restore(to: point) { reached = $0.description } }
         defer { withExtendedLifetime(state) {} }
         let source = "\(location) at \(reached),"
         guard let output else {
-            return try revisions.restore(state.databasePath, shownAs: source, skipsDigest: true, settings)
+            let database = try state.checkedDatabase()
+            var restore = SnapshotRestore(database.path, NodeOptions(settings))
+            restore.checked = database
+            return try revisions.run(restore, shownAs: source, settings)
         }
         let byteCount = try state.save(to: output, as: format ?? .moonraft)
         print("restored \(source) to \(output)")

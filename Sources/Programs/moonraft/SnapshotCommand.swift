@@ -85,7 +85,9 @@ struct SnapshotRestoreCommand: ParsableCommand {
             throw ConfigurationError(message: "snapshot restore requires exactly one argument")
         }
         try revisions.check(settings)
-        try revisions.restore(path, shownAs: path, skipsDigest: skipHashCheck, settings)
+        var restore = SnapshotRestore(path, NodeOptions(settings))
+        restore.skipsDigest = skipHashCheck
+        try revisions.run(restore, shownAs: path, settings)
     }
 }
 
@@ -110,12 +112,11 @@ struct RevisionOptions: ParsableArguments {
     }
 
     /// Makes the data directory, and prints the result.
-    func restore(_ path: String, shownAs source: String, skipsDigest: Bool, _ settings: NodeConfiguration) throws {
+    func run(_ restore: SnapshotRestore, shownAs source: String, _ settings: NodeConfiguration) throws {
         let bump = bumpRevision
         let options = NodeOptions(settings)
-        var restore = SnapshotRestore(path, options)
+        var restore = restore
         restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
-        restore.skipsDigest = skipsDigest
         restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
         let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
@@ -135,7 +136,7 @@ struct RevisionOptions: ParsableArguments {
         if settings.cluster.size > 1 { print("Empty the data directories of the other members before you start them") }
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
-        } else if outcome.isFromEtcd, !outcome.isCompacted, bump == nil, EtcdDataDirectory(path) == nil {
+        } else if outcome.isFromEtcd, !outcome.isCompacted, bump == nil, EtcdDataDirectory(restore.snapshot) == nil {
             print(
                 """
                 Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \

@@ -55,9 +55,11 @@ package struct ArchiveReader {
         var info = stat()
         if stat(location.text, &info) == 0, info.st_mode & S_IFMT == S_IFREG {
             let (directory, name) = DirectoryStore.holding(location.text)
-            (store, file) = (directory, name)
+            store = directory
+            file = name
         } else {
-            (store, file) = (try location.open(environment: environment), nil)
+            store = try location.open(environment: environment)
+            file = nil
         }
     }
 

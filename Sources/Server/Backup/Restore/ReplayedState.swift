@@ -10,6 +10,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText
+import MoonraftWire
 
 /// A base backup in a temporary directory, with a state machine that applies later entries to it. Used by one thread.
 package final class ReplayedState {
@@ -27,6 +28,7 @@ package final class ReplayedState {
     private let backend: Backend
     private let reader: LMDBRecordReader
     private var uncommittedBytes = 0
+    private var committedKeys = 0
 
     /// Reads and checks a backup.
     init(_ name: String, in store: any ObjectStore, _ options: ArchiveReader.Options) throws {
@@ -113,6 +115,7 @@ package final class ReplayedState {
             if let records = pending.records { machine.store.release(records) }
         }
         uncommittedBytes = 0
+        committedKeys = keyCount
     }
 
     // MARK: Results
@@ -127,8 +130,15 @@ package final class ReplayedState {
         return "revision \(revision)" + (second.map { ", written at \(RestorePoint.time($0))" } ?? "")
     }
 
-    /// The database file, which `SnapshotRestore` takes as a backup without a digest.
-    package var databasePath: String { BackendFiles.data(scratch.path) }
+    /// The database as of the last commit. `SnapshotRestore` may move its file away.
+    package func checkedDatabase() throws -> SnapshotRestore.CheckedDatabase {
+        var report = SnapshotReport()
+        guard let meta = try backend.committedMeta() else { throw ArchiveError("bucket meta cannot be read") }
+        report.meta = meta
+        report.totalKeys = committedKeys
+        report.totalBytes = try backend.sizes().allocatedBytes
+        return SnapshotRestore.CheckedDatabase(path: BackendFiles.data(scratch.path), report: report)
+    }
 
     /// Writes a backup file, and returns the length of the copy in it.
     package func save(to path: String, as format: BackendCopyFormat) throws -> UInt64 {
@@ -145,11 +155,11 @@ package final class ReplayedState {
                 return try RangeCursor(query, in: machine.store)
             }
         }
+        var start = Etcdserverpb_RangeResponse()
+        start.header.clusterID = clusterID
+        start.header.revision = revision
+        try consume(start.encoded)
         var writer = ByteWriter()
-        writer.nested(1) { header in
-            header.uint64(1, clusterID)
-            header.int64(3, revision)
-        }
         while !cursor.isAtEnd {
             try cursor.read(upTo: 1 << 20, reader: reader, into: &writer)
             try consume(exchange(&writer.bytes, with: []))

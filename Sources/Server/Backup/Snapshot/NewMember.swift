@@ -25,9 +25,12 @@ struct NewMember {
 
     /// Makes the data directory. A node refuses to start from it until it is complete.
     ///
-    /// - Parameter bytes: the size of the database in `file`.
+    /// - Parameters:
+    ///   - bytes: the size of the database in `file`.
+    ///   - takesFile: the file is a checked, temporary database. It is moved if it is on the same file system.
     func write(
-        to root: String, from file: BackupFile, bytes: UInt64, _ wal: WALConfiguration, _ backend: BackendConfiguration
+        to root: String, from file: BackupFile, bytes: UInt64, _ wal: WALConfiguration, _ backend: BackendConfiguration,
+        takesFile: Bool = false
     ) throws {
         let disk = PosixDisk()
         let directory = try DataDirectory(root: root, disk: disk)
@@ -36,8 +39,9 @@ struct NewMember {
         // The map must hold the whole file whatever the setting says. LMDB can need more pages than bbolt.
         var configuration = backend
         configuration.mapBytes = max(configuration.mapBytes, 2 * bytes + (64 << 20))
-        try file.install(in: directory.database, configuration, mayCompress: meta.allowsCompression)
-        try writeState(to: Backend(path: directory.database, configuration: configuration))
+        let isMoved = takesFile && (try? disk.rename(file.path, to: BackendFiles.data(directory.database))) != nil
+        if !isMoved { try file.install(in: directory.database, configuration, mayCompress: meta.allowsCompression) }
+        try writeState(to: Backend(path: directory.database, configuration: configuration, checksRecords: !takesFile))
         let log = try WAL.create(
             disk: disk, directory: directory.wal, configuration: wal,
             metadata: WALMetadata(clusterID: clusterID, memberID: memberID, salt: .random(in: .min ... .max)),

@@ -31,8 +31,16 @@ package struct SnapshotRestore {
         case amount(UInt64)
     }
 
+    /// A temporary database file whose pages and records this process has checked or written.
+    package struct CheckedDatabase {
+        package let path: String
+        let report: SnapshotReport
+    }
+
     /// A backup, or a data directory of etcd.
     package var snapshot: String
+    /// Set if `snapshot` is such a file. It is then moved, and not read again.
+    package var checked: CheckedDatabase?
     /// Must be empty or not exist.
     package var dataDirectory: String
     package var name: String
@@ -98,8 +106,8 @@ package struct SnapshotRestore {
         defer { if let lock { close(lock) } }
         let file = try BackupFile(etcdDirectory?.database ?? snapshot, progress: progress)
         // The database in a data directory has no digest.
-        if !skipsDigest, etcdDirectory == nil { try file.checkDigest() }
-        let report = try file.inspect()
+        if !skipsDigest, checked == nil, etcdDirectory == nil { try file.checkDigest() }
+        let report = if let checked { checked.report } else { try file.inspect() }
         let commands = try Self.laterCommands(etcdDirectory, file, report)
         if etcdDirectory != nil, let revisionBump, revisionBump != .amount(0) {
             throw SnapshotError(
@@ -123,7 +131,8 @@ package struct SnapshotRestore {
         }
         try ImportRoom(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
         do {
-            try member.write(to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend)
+            try member.write(
+                to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend, takesFile: checked != nil)
         } catch {
             throw SnapshotError(
                 "\(error)\n\"\(dataDirectory)\" is incomplete and no node will start from it; remove it and "

@@ -47,8 +47,7 @@ final class AWSClient: Sendable {
         }
     }
 
-    /// Unchecked: the lock of `idle` passes it from one thread to the next.
-    private final class Handle: @unchecked Sendable {
+    private final class Handle {
         let pointer: OpaquePointer
 
         init() throws {
@@ -65,7 +64,7 @@ final class AWSClient: Sendable {
 
     private let authoritiesFile: String?
     /// One for each thread that has made calls at the same time.
-    private let idle = Mutex<[Handle]>([])
+    private let idle = Mutex<[Handover<Handle>]>([])
 
     init(environment: [String: String]) { authoritiesFile = environment["AWS_CA_BUNDLE"] }
 
@@ -80,8 +79,11 @@ final class AWSClient: Sendable {
     }
 
     private func attempt(_ request: Request) throws -> Response {
-        let handle = try idle.withLock { $0.popLast() } ?? Handle()
-        defer { idle.withLock { $0.append(handle) } }
+        let handle = try idle.withLock { $0.popLast() }?.value ?? Handle()
+        defer {
+            let returned = Handover(handle)
+            idle.withLock { $0.append(returned) }
+        }
         var headers = request.headers
         if let (scope, credentials) = request.signature {
             moonraft_curl_sign(handle.pointer, scope, credentials.keyID, credentials.secret)

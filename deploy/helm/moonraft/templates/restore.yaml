@@ -60,7 +60,6 @@ spec:
             - {{ empty $restore.claim | ternary $s3.url (print "/var/backups/moonraft/" $restore.file) | quote }}
             {{- if or $restore.to $restore.identitySecret }}
             - {{ print "--to=" ($restore.to | default "newest") | quote }}
-            - --scratch-dir=/var/lib/moonraft
             {{- end }}
             {{- with $restore.history }}
             - {{ print "--history=" . | quote }}
