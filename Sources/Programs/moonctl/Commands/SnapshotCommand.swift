@@ -27,7 +27,7 @@ struct SnapshotCommands: AsyncParsableCommand {
                   # For etcd and its tools
                   moonctl snapshot save backup.db --format=etcd
                   # Encrypted, so that only the owner of the secret key can read it
-                  moonctl snapshot save backup.db.age --recipient="$(age-keygen -y key.txt)"
+                  moonctl snapshot save backup.db.age --recipient=age1...
                 """)
         static let argumentCountError: String? = "snapshot save expects one argument"
 
