@@ -9,6 +9,7 @@ import json
 import os
 import random
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -115,6 +116,8 @@ def page_out(member):
         pytest.skip("this process may not page out the memory of another")
     with open(path) as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    # A reader trusts for up to two seconds that a page which it has just used is in memory. Nothing shows when it forgets that.
+    time.sleep(3)
 
 
 def waits_for_the_disk(member):

@@ -23,6 +23,7 @@ export class Operation {
    *   title, text: what it is for; action: the button's text; inputs: elements of the form; parent: its place;
    *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
    *   choice(): what exactly is asked for, because the form can change while the question is open;
+   *   preview(): the same, if the server must be asked for it;
    *   warning(choice), details(choice): what to know before it begins; run(choice): does just that and returns the message to show
    */
   constructor(parts) {
@@ -62,9 +63,10 @@ export class Operation {
   async submit(event) {
     event.preventDefault();
     const command = this.command();
-    let choice;
+    let choice = this.choice?.();
     try {
-      choice = await this.choice?.();
+      // Without a preview, the question opens within the click.
+      if (this.preview) choice = await this.preview();
     } catch (error) {
       return this.tell(error.message, "problem");
     }

@@ -97,7 +97,7 @@ export const undo = new Operation({
   action: "Undo",
   command: () => moonctl(`undo --to=${quote(point.value || "POINT")}`, [prefix.value ? parse(prefix.value) : "PREFIX"]),
   problem: () => (prefix.value && parsePoint(point.value) ? "" : "Enter a prefix, and an age such as 10m or a revision."),
-  choice: plan,
+  preview: plan,
   warning,
   details,
   run,
