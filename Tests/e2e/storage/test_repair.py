@@ -94,10 +94,11 @@ def test_a_database_that_is_damaged_or_missing_at_a_start_is_replaced_while_the_
 
 def test_clients_move_on_while_a_member_is_repaired(tmp_path, binary):
     with Cluster(tmp_path, flags=["--corrupt-check-time", "200ms", "--peers.snapshot-rate", "1MiB"]) as cluster:
-        write(cluster.start())
-        leader, (victim, other) = leader_and_followers(cluster)
+        leader, (victim, other) = leader_and_followers(cluster.start())
         for number in range(20):
             leader.client.put(b"/large/%d" % number, os.urandom(1 << 20))
+        # This write is the last. A commit that is under way would replace the damaged page with its own good copy.
+        write(cluster)
         flip(database(victim))
         eventually(lambda: "repair started" in victim.log_text(), 20)
         endpoints = "--endpoints=" + ",".join(member.address for member in (victim, leader, other))
