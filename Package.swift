@@ -211,11 +211,11 @@ let package = Package(
             name: "MoonraftAPI",
             dependencies: [
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftNode",
+                "MoonraftBolt", "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
                 "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
                 "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
-                "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
+                "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
@@ -229,6 +229,21 @@ let package = Package(
                 "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
+        .target(
+            name: "MoonraftDiagnosis",
+            dependencies: [
+                "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC", "MoonraftReplica",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftWire", deque,
+            ],
+            path: "Sources/Server/Diagnosis"),
+        .target(
+            name: "MoonraftTracing",
+            dependencies: [
+                "CMoonraftCurl", "MoonraftBase", "MoonraftFormats", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftReplica",
+                "MoonraftSettings", "MoonraftTOML", "MoonraftWire",
+            ],
+            path: "Sources/Server/Tracing"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
         .target(name: "CMoonraftConsole", path: "Sources/Server/Console", exclude: ["pages"]),
         .target(
@@ -236,7 +251,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
                 "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", deque,
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
@@ -286,11 +301,13 @@ let package = Package(
             name: "MoonraftServer",
             dependencies: [
                 "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
-                "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
+                "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
+                "MoonraftDiagnosis", "MoonraftDisk", "MoonraftLogging", "MoonraftMetrics", "MoonraftNode",
+                "MoonraftPeering", "MoonraftPluginHost",
                 "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
                 "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser,
+                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftTracing", "MoonraftWire",
+                argumentParser,
                 logging, nio, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonraft"),
@@ -328,6 +345,13 @@ let package = Package(
             path: "Tests/CryptographyTests"),
         .testTarget(
             name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix], path: "Tests/DNSTests"),
+        .testTarget(
+            name: "MoonraftDiagnosisTests",
+            dependencies: ["MoonraftBase", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftRPC", "MoonraftWire"],
+            path: "Tests/DiagnosisTests"),
+        .testTarget(
+            name: "MoonraftTracingTests", dependencies: ["MoonraftSettings", "MoonraftTracing"],
+            path: "Tests/TracingTests"),
         .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
         .testTarget(
             name: "MoonraftLibraryTests",

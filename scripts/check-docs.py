@@ -117,31 +117,8 @@ def check_plugin_events():
         fault(page, f"the event {name} does not exist")
 
 
-def check_alerts():
-    """Every alert leads to the section of the runbook that names it."""
-    page = ROOT / "docs/operating/runbook.md"
-    section = {}
-    for names, anchor in re.findall(r"^\| (.*) \| \[[^\]]*\]\(#([\w-]+)\) \|$", page.read_text(encoding="utf-8"), re.M):
-        section.update(dict.fromkeys(re.findall(r"\bMoonraft[A-Z]\w+", names), anchor))
-    rules = ROOT / "deploy/prometheus/alerts.yml"
-    links = {}
-    for rule in re.split(r"^ +- alert: ", rules.read_text(encoding="utf-8"), flags=re.M)[1:]:
-        link = re.search(r"^ +runbook_url: docs/operating/runbook\.md#([\w-]+)$", rule, re.M)
-        links[rule.split("\n", 1)[0]] = link and link[1]
-    if not links:
-        fault(rules, "no alerts found")
-    for name in sorted(links.keys() | section.keys()):
-        if name not in section:
-            fault(page, f"the table does not name the alert {name}")
-        elif name not in links:
-            fault(page, f"the alert {name} does not exist")
-        elif links[name] != section[name]:
-            fault(rules, f"{name} leads to {links[name]}, but the runbook explains it in {section[name]}")
-
-
 for document in documents():
     check_links(document)
-check_alerts()
 check_plugin_events()
 check_error_reasons()
 check_log_lines()

@@ -15,5 +15,6 @@ sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonc
     >"$work/objects"
 clang -O2 -c deploy/program.c -o "$work/program.o"
 swiftc -static-stdlib -emit-executable -o "$program" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
-    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz 2>"$work/linker.log" ||
+    -lcrypt -lcrypto -lcurl -lexpat -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz -lzstd \
+    2>"$work/linker.log" ||
     { cat "$work/linker.log"; exit 1; }

@@ -4,6 +4,7 @@ import Foundation
 import Logging
 import MoonraftBase
 import MoonraftMVCC
+import MoonraftMetrics
 import MoonraftStateMachine
 import Synchronization
 import Testing
@@ -224,8 +225,9 @@ import Testing
         let thread = PluginThreadStatistics(
             auditDropped: 6, auditGaps: 7, auditRejections: 8, droppedEvents: 9, feeds: [feed])
         let set = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
-        #expect(
-            PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0, conflicts: 0, timers: TimerTable()).isEmpty)
+        var out = Exposition()
+        PolicyMetrics.write(set, thread, required: 0, evaluatedAgain: 0, conflicts: 0, timers: TimerTable(), to: &out)
+        #expect(out.bytes.isEmpty)
         let expected: [String: Double?] = [
             #"event_lag_revisions{plugin="f"}"#: 1, #"event_lag_seconds{plugin="f"}"#: 2.5,
             #"event_retries_total{plugin="f"}"#: 3, #"event_skipped_total{plugin="f"}"#: 4,
@@ -233,10 +235,8 @@ import Testing
             "audit_refusals_total": 8, "events_dropped_total": 9, "judged_again_total": 10, "set": 0, "set_loaded": 0,
             "conflicts_total": 11,
         ]
-        let found = samples(
-            of: Array(
-                PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10, conflicts: 11, timers: TimerTable())
-                    .utf8))
+        PolicyMetrics.write(set, thread, required: 1, evaluatedAgain: 10, conflicts: 11, timers: TimerTable(), to: &out)
+        let found = samples(of: out.bytes)
         for (name, value) in expected { #expect(found["moonraft_plugin_" + name] == value, "\(name)") }
     }
 

@@ -104,27 +104,13 @@ import Testing
         }
     }
 
-    @Test func theActivityShowsTheTenSlowestWatchersAndIsSentOnlyWhenItChanges() throws {
+    @Test func theActivityIsSentOnlyWhenItChanges() throws {
         try withStillNode { still in
             let activity = ConsoleActivity(node: still.node, policy: nil)
-            let watchers = (Int64(1)...12).map { SlowWatcher(peer: "p", key: [1], rangeEnd: [2], behind: $0) }
-            activity.update(watchers)
-            #expect(activity.changes == nil)
             activity.begin()
-            activity.update(watchers)
-            let changes = try Moonraftpb_ConsoleActivityResponse(serializedBytes: try #require(activity.changes))
-            #expect(changes.watchers.map(\.behind) == Array((3...12).reversed()) && changes.plugins.isEmpty)
-            let slowest = Moonraftpb_ConsoleWatcher.with {
-                $0.peer = "p"
-                $0.key = Data([1])
-                $0.rangeEnd = Data([2])
-                $0.behind = 12
-            }
-            #expect(changes.watchers.first == slowest)
-            activity.update(watchers)
+            activity.update()
             #expect(activity.changes == nil)
-            let all = try Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
-            #expect(all.watchers == changes.watchers && all.plugins == "[]")
+            #expect(try Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything).plugins == "[]")
         }
     }
 

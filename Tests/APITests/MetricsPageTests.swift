@@ -2,6 +2,7 @@
 
 import Foundation
 import MoonraftBase
+import MoonraftMetrics
 import MoonraftStateMachine
 import Testing
 
@@ -16,11 +17,11 @@ import Testing
         _ still: StillNode, _ options: APIOptions = APIOptions(), loops: [LoopStatistics] = [],
         sharedCounters: SharedCounters? = nil, peers: [PeerCounters] = []
     ) -> [String: Double] {
-        samples(
-            of: MetricsEndpoint.text(
-                node: still.node, options: options, loops: loops,
-                sharedCounters: sharedCounters ?? SharedCounters(still.agreement),
-                peers: peers, extra: ""))
+        var out = Exposition()
+        MetricsEndpoint.write(
+            node: still.node, options: options, loops: loops,
+            sharedCounters: sharedCounters ?? SharedCounters(still.agreement), peers: peers, to: &out)
+        return samples(of: out.bytes)
     }
 
     @Test func theCountersOfTheNodeHaveTheNamesOfEtcd() throws {

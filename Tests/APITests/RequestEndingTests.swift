@@ -41,7 +41,7 @@ private let auditor = """
 @Test func everyCallIsReportedOnceHoweverItEnds() throws {
     try withNode { served in
         // Hashing a password and searching the audit are slow by design, so such calls are never reported.
-        for method in shortCalls where !method.hashesPassword && !method.searchesAudit {
+        for method in shortCalls where !method.hashesPassword && !method.asksAllMembers {
             for (name, bytes) in [("as it should be", message(for: method)), ("broken", [0xFF])] {
                 let known = served.slowRequests.count
                 let status = served.call(method, bytes)

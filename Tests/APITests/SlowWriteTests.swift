@@ -14,7 +14,7 @@ import Testing
         -> SlowRequest
     {
         let entry = body.withUnsafeBytes { Command.encode(kind: kind, body: $0, caller: nil) }
-        let proposal = SlowProposal(
+        let proposal = FinishedProposal(
             entry: entry, since: Instant(nanoseconds: 130), until: Instant(nanoseconds: 200), lackedLeader: true)
         return SlowRequest(proposal, nil, arrivedAt: arrivedAt)
     }

@@ -18,11 +18,11 @@ final class Asked: ResponseWaiter, @unchecked Sendable {
     var responses: [ReplicaResponse] = []
     var requester: String?
     /// The report about its proposal, if that took long.
-    var late: SlowProposal?
+    var late: FinishedProposal?
 
     init(requester: String? = nil) { self.requester = requester }
 
-    func isLate(_ proposal: SlowProposal) { late = proposal }
+    func finished(_ proposal: FinishedProposal) { late = proposal }
 
     var loopIndex: Int { 0 }
     func replicaResponded(_ response: ReplicaResponse) { responses.append(response) }

@@ -129,8 +129,9 @@ import Testing
     // MARK: Slow requests
 
     @Test func aLateProposalIsDescribedToWhoWaits() throws {
-        let cluster = try led { $0.replica.slowProposalTime = .milliseconds(300) }
-        #expect(try cluster.put("quick", by: 1).late == nil)
+        let cluster = try led()
+        let quick = try #require(try cluster.put("quick", by: 1).late)
+        #expect(quick.until == quick.since)
         cluster.passes = { $0.from != 1 }
         let asked = try cluster.put("slow", by: 1)
         try cluster.pass(ticks: 5)

@@ -71,7 +71,7 @@ import Testing
                 "auto-tls", "auto-tls=true", "cert-file=/a.crt", "client-cert-auth", "client-crl-file=/a",
                 "key-file=/a.key", "peer-auto-tls", "peer-cert-allowed-cn=a", "peer-cert-file=/a.crt",
                 "peer-client-cert-auth=true", "trusted-ca-file=/ca.crt",
-                "debug", "enable-distributed-tracing", "enable-log-rotation", "enable-v2",
+                "debug", "enable-log-rotation", "enable-v2",
                 "enable-v2=true", "experimental-enable-v2v3=/v2", "experimental-memory-mlock=true",
                 "feature-gates=SomethingNew=true", "log-package-levels=etcdserver=DEBUG",
                 "self-signed-cert-validity=0", "set-member-localaddr", "socket-reuse-port=true", "wal-dir=/wal",

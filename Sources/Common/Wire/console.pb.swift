@@ -296,9 +296,6 @@ package nonisolated struct Moonraftpb_ConsoleActivityResponse: Sendable {
 
   package var moreRecords: Bool = false
 
-  /// The watchers that are furthest behind.
-  package var watchers: [Moonraftpb_ConsoleWatcher] = []
-
   /// The leases that end next. Only the leader knows.
   package var leases: [Moonraftpb_ConsoleLease] = []
 
@@ -337,25 +334,6 @@ package nonisolated struct Moonraftpb_ConsoleDecision: Sendable {
   package var peer: String = String()
 
   package var microseconds: UInt64 = 0
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-}
-
-package nonisolated struct Moonraftpb_ConsoleWatcher: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var peer: String = String()
-
-  package var key: Data = Data()
-
-  package var rangeEnd: Data = Data()
-
-  /// Revisions that it has not received.
-  package var behind: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -853,7 +831,7 @@ nonisolated extension Moonraftpb_ConsoleActivityRequest: SwiftProtobuf.Message, 
 
 nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsoleActivityResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}decisions\0\u{3}more_decisions\0\u{1}records\0\u{3}more_records\0\u{1}watchers\0\u{1}leases\0\u{1}plugins\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}decisions\0\u{3}more_decisions\0\u{1}records\0\u{3}more_records\0\u{2}\u{2}leases\0\u{1}plugins\0\u{c}\u{5}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -865,7 +843,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.moreDecisions) }()
       case 3: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.moreRecords) }()
-      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.watchers) }()
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.plugins) }()
       default: break
@@ -886,9 +863,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
     if self.moreRecords != false {
       try visitor.visitSingularBoolField(value: self.moreRecords, fieldNumber: 4)
     }
-    if !self.watchers.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.watchers, fieldNumber: 5)
-    }
     if !self.leases.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.leases, fieldNumber: 6)
     }
@@ -903,7 +877,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
     if lhs.moreDecisions != rhs.moreDecisions {return false}
     if lhs.records != rhs.records {return false}
     if lhs.moreRecords != rhs.moreRecords {return false}
-    if lhs.watchers != rhs.watchers {return false}
     if lhs.leases != rhs.leases {return false}
     if lhs.plugins != rhs.plugins {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
@@ -981,51 +954,6 @@ nonisolated extension Moonraftpb_ConsoleDecision: SwiftProtobuf.Message, SwiftPr
     if lhs.user != rhs.user {return false}
     if lhs.peer != rhs.peer {return false}
     if lhs.microseconds != rhs.microseconds {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Moonraftpb_ConsoleWatcher: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ConsoleWatcher"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}peer\0\u{1}key\0\u{3}range_end\0\u{1}behind\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.peer) }()
-      case 2: try { try decoder.decodeSingularBytesField(value: &self.key) }()
-      case 3: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.behind) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.peer.isEmpty {
-      try visitor.visitSingularStringField(value: self.peer, fieldNumber: 1)
-    }
-    if !self.key.isEmpty {
-      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 2)
-    }
-    if !self.rangeEnd.isEmpty {
-      try visitor.visitSingularBytesField(value: self.rangeEnd, fieldNumber: 3)
-    }
-    if self.behind != 0 {
-      try visitor.visitSingularUInt64Field(value: self.behind, fieldNumber: 4)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Moonraftpb_ConsoleWatcher, rhs: Moonraftpb_ConsoleWatcher) -> Bool {
-    if lhs.peer != rhs.peer {return false}
-    if lhs.key != rhs.key {return false}
-    if lhs.rangeEnd != rhs.rangeEnd {return false}
-    if lhs.behind != rhs.behind {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -493,6 +493,9 @@ package nonisolated struct Moonraftpb_AuditRequest: Sendable {
   /// The newest requests, from 1 to 1,000; 0 means 100.
   package var limit: UInt32 = 0
 
+  /// The address of the client, without its port.
+  package var address: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -647,11 +650,20 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .plugins(newValue)}
   }
 
+  package var diagnose: Moonraftpb_DiagnoseRequest {
+    get {
+      if case .diagnose(let v)? = query {return v}
+      return Moonraftpb_DiagnoseRequest()
+    }
+    set {query = .diagnose(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
     case audit(Moonraftpb_AuditRequest)
     case plugins(Moonraftpb_PluginsRequest)
+    case diagnose(Moonraftpb_DiagnoseRequest)
 
   }
 
@@ -674,9 +686,20 @@ package nonisolated struct Moonraftpb_MemberReport: Sendable {
 
   package var failures: [Moonraftpb_PluginFailure] = []
 
+  package var diagnosis: Moonraftpb_DiagnosisReport {
+    get {_diagnosis ?? Moonraftpb_DiagnosisReport()}
+    set {_diagnosis = newValue}
+  }
+  /// Returns true if `diagnosis` has been explicitly set.
+  package var hasDiagnosis: Bool {self._diagnosis != nil}
+  /// Clears the value of `diagnosis`. Subsequent reads from it will return its default value.
+  package mutating func clearDiagnosis() {self._diagnosis = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _diagnosis: Moonraftpb_DiagnosisReport? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -1508,7 +1531,7 @@ nonisolated extension Moonraftpb_UsageNode: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AuditRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}user\0\u{1}prefix\0\u{1}since\0\u{1}until\0\u{1}rpc\0\u{1}plugin\0\u{1}rejected\0\u{1}writes\0\u{1}revisions\0\u{1}limit\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}user\0\u{1}prefix\0\u{1}since\0\u{1}until\0\u{1}rpc\0\u{1}plugin\0\u{1}rejected\0\u{1}writes\0\u{1}revisions\0\u{1}limit\0\u{1}address\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1527,6 +1550,7 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
       case 9: try { try decoder.decodeSingularBoolField(value: &self.writes) }()
       case 10: try { try decoder.decodeRepeatedInt64Field(value: &self.revisions) }()
       case 11: try { try decoder.decodeSingularUInt32Field(value: &self.limit) }()
+      case 12: try { try decoder.decodeSingularStringField(value: &self.address) }()
       default: break
       }
     }
@@ -1570,6 +1594,9 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
     if self.limit != 0 {
       try visitor.visitSingularUInt32Field(value: self.limit, fieldNumber: 11)
     }
+    if !self.address.isEmpty {
+      try visitor.visitSingularStringField(value: self.address, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1585,6 +1612,7 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
     if lhs.writes != rhs.writes {return false}
     if lhs.revisions != rhs.revisions {return false}
     if lhs.limit != rhs.limit {return false}
+    if lhs.address != rhs.address {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1835,7 +1863,7 @@ nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberQuery"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1869,6 +1897,19 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
           self.query = .plugins(v)
         }
       }()
+      case 3: try {
+        var v: Moonraftpb_DiagnoseRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .diagnose(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .diagnose(v)
+        }
+      }()
       default: break
       }
     }
@@ -1888,6 +1929,10 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
       guard case .plugins(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     }()
+    case .diagnose?: try {
+      guard case .diagnose(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    }()
     case nil: break
     }
     try unknownFields.traverse(visitor: &visitor)
@@ -1902,7 +1947,7 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1915,12 +1960,17 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
       case 3: try { try decoder.decodeSingularStringField(value: &self.plugins) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.failures) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._diagnosis) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.records.isEmpty {
       try visitor.visitRepeatedStringField(value: self.records, fieldNumber: 1)
     }
@@ -1936,6 +1986,9 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     if !self.failures.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.failures, fieldNumber: 5)
     }
+    try { if let v = self._diagnosis {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1945,6 +1998,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     if lhs.plugins != rhs.plugins {return false}
     if lhs.problem != rhs.problem {return false}
     if lhs.failures != rhs.failures {return false}
+    if lhs._diagnosis != rhs._diagnosis {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

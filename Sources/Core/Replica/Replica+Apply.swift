@@ -114,7 +114,7 @@ extension Replica {
             if isContested, let lease = Command.leaseOfScriptedExpiry(entry.data) { contestedLeases.append(lease) }
             return
         }
-        if now - queued.since >= configuration.slowProposalTime { reportSlow(queued, until: now) }
+        reportTimes(queued, until: now)
         let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {
             backend.compactionWaiters.append(PendingResponse(waiter: waiter, response: outcome))

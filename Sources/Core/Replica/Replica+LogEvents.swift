@@ -88,10 +88,10 @@ extension Replica {
                 took: now - done.since, by: done.by))
     }
 
-    /// Reports a slow proposal to its waiter.
-    func reportSlow(_ queued: QueuedProposal, until: Instant) {
-        queued.proposal.waiter?.isLate(
-            SlowProposal(
+    /// Tells the waiter of a proposal where its time went.
+    func reportTimes(_ queued: QueuedProposal, until: Instant) {
+        queued.proposal.waiter?.finished(
+            FinishedProposal(
                 entry: queued.proposal.entry, since: queued.since, until: max(until, queued.since),
                 lackedLeader: raft.leader == nil || waiting.leaderLostAt > queued.since))
     }

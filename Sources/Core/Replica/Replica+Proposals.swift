@@ -129,7 +129,7 @@ extension Replica {
     func reject(_ batch: [QueuedProposal], _ error: NodeError) {
         let isLate = error == .timedOut || error == .timedOutByLeaderFailure
         for queued in batch {
-            if isLate { reportSlow(queued, until: lastTick) }
+            if isLate { reportTimes(queued, until: lastTick) }
             if let waiter = queued.proposal.waiter { respond(waiter, .rejected(error)) }
         }
         // As in etcd, a request that never reached Raft does not count as a failed proposal.

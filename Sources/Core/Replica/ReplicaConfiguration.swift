@@ -65,9 +65,6 @@ package struct ReplicaConfiguration: Sendable {
     /// The maximum number of learners at one time (etcd `max-learners`). Each one costs the leader a full log stream,
     /// although no write waits for it. The leader's setting applies.
     package var maxLearners = 1
-    /// A proposal that takes at least this long is reported to its waiter. It is a fraction of
-    /// `log.slow-request`, because a request also spends time elsewhere.
-    package var slowProposalTime = Duration.never
     /// How long a new initial member waits for the other members' Hello messages; 0: until all have
     /// arrived (`cluster.founding-wait`).
     package var bootstrapWait: Duration = .zero

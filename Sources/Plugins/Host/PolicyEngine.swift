@@ -4,6 +4,7 @@ import FoundationEssentials
 import Logging
 import MoonraftBase
 import MoonraftMVCC
+import MoonraftMetrics
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftReplica
@@ -265,14 +266,22 @@ package final class PolicyEngine: Sendable {
             collected.succeed()
         }
         return collected.futureResult.map { [self] in
-            var statistics = thread.statistics
-            statistics.isAuditFailing = auditProblem != nil
-            statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : thread.watchdog.busyTime.inSeconds
-            return PolicyMetrics.text(
-                holder.current, statistics, required: required.load(ordering: .relaxed),
-                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed),
-                timers: node.status.timers.withLock { $0 })
+            var out = Exposition()
+            PolicyMetrics.writeDefined(by: holder.current, to: &out)
+            writeHostMetrics(to: &out)
+            return out.text
         }
+    }
+
+    /// Writes the host's metrics about the plugins. It runs no script. Any thread.
+    package func writeHostMetrics(to out: inout Exposition) {
+        var statistics = thread.statistics
+        statistics.isAuditFailing = auditProblem != nil
+        statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : thread.watchdog.busyTime.inSeconds
+        PolicyMetrics.write(
+            holder.current, statistics, required: required.load(ordering: .relaxed),
+            evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed),
+            timers: node.status.timers.withLock { $0 }, to: &out)
     }
 }
 

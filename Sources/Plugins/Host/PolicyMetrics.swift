@@ -7,12 +7,11 @@ import MoonraftStateMachine
 /// Builds the plugins' part of a scrape.
 enum PolicyMetrics {
     /// - Parameter required: the activation of the cluster's plugins that this member needs.
-    static func text(
+    static func write(
         _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64, conflicts: UInt64,
-        timers: TimerTable
-    ) -> String {
-        var out = Exposition()
-        if set.isEmpty && required == 0 { return "" }
+        timers: TimerTable, to out: inout Exposition
+    ) {
+        if set.isEmpty && required == 0 { return }
         out.single(
             "moonraft_plugin_set", .gauge, "The set of plugins that this member has from the cluster; 0 for none.",
             Double(set.shared?.set ?? 0))
@@ -27,7 +26,6 @@ enum PolicyMetrics {
             "moonraft_plugin_conflicts_total", .counter,
             "Requests that were evaluated again because keys had changed since a script read them.", Double(conflicts))
         appendRuns(set, timers, to: &out)
-        for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(
             "moonraft_plugin_audit_dropped_total", .counter,
@@ -67,7 +65,11 @@ enum PolicyMetrics {
         feeds("gaps_total", .counter, "Times that events were compacted before a plugin received them.") {
             Double($0.gaps)
         }
-        return out.text
+    }
+
+    /// The metrics that the plugins define themselves.
+    static func writeDefined(by set: PluginSet, to out: inout Exposition) {
+        for family in set.metricFamilies() { append(family, to: &out) }
     }
 
     /// The metrics of the replicated state. They are the same on all members.

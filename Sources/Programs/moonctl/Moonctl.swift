@@ -15,6 +15,7 @@ struct Moonctl: AsyncParsableCommand {
               # How is the cluster?
               moonctl endpoint status --cluster -w table
               moonctl top
+              moonctl doctor
               # Store how to reach a cluster, and use it from then on
               moonctl context add dev --endpoints=127.0.0.1:2379
 
@@ -31,7 +32,8 @@ struct Moonctl: AsyncParsableCommand {
         subcommands: [
             AlarmCommands.self, AuditCommand.self, AuthCommands.self, CallCommand.self, CompactionCommand.self,
             ContextCommands.self, CreateSecretsCommand.self,
-            DefragCommand.self, DelCommand.self, EditCommand.self, ElectCommand.self, EndpointCommands.self,
+            DefragCommand.self, DelCommand.self, DoctorCommand.self, EditCommand.self, ElectCommand.self,
+            EndpointCommands.self,
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,

@@ -1,5 +1,6 @@
 import ArgumentParser
 import MoonraftTOML
+import MoonraftTracing
 
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -32,6 +33,7 @@ struct CheckCommand: ParsableCommand {
                     message: "\(whose)\(error). On a machine that has the keys of one member only, add --member NAME")
             }
             try ScheduledBackups.check(loaded.configuration)
+            _ = try TracingOptions(loaded) { print("warning: \($0)") }
             let users = loaded.configuration.auth.usersFile
             if !users.isEmpty { _ = try DeclaredUsers.read(users) }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")

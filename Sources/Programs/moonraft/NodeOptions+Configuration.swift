@@ -79,8 +79,6 @@ extension NodeOptions {
         slowDiskTime = settings.log.slowDisk.limit
         // A request can also be slow before it reaches the replica, for example in a plugin. Describe its proposal
         // then, too.
-        let slow = settings.log.slowRequest.limit
-        replica.slowProposalTime = slow < .milliseconds(5) ? .zero : slow / 2
         maxEntryBytes = settings.limits.maxRequestBytes + Requirement.maxBytes + 1024
         tokenLifetime = .seconds(settings.auth.tokenSeconds)
     }

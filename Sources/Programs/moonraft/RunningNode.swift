@@ -6,6 +6,7 @@ import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftBase
+import MoonraftDiagnosis
 import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginHost
@@ -13,7 +14,9 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftTOML
 import MoonraftText
+import MoonraftTracing
 import Synchronization
 
 /// A node and its API server.
@@ -34,6 +37,7 @@ final class RunningNode {
     private let evicted: Eviction
     private let backups: ScheduledBackups?
     private let users: DeclaredUsers?
+    private let traces: TraceExporter?
     private var hasCaughtUp = false
     /// The addresses of `clients.take-over` that are not open yet.
     private var takeOver: [EndpointURL]
@@ -62,7 +66,13 @@ final class RunningNode {
         var options = NodeOptions(settings)
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
-        node = try Node(options: options, report: eventLogger.report, fatal: fatal)
+        let tracing = try TracingOptions(loaded) { logger.warning("\($0)") }
+        let marks = MarkLog(startedAt: secondsSince1970())
+        let report: LogEventHandler = { event in
+            marks.note(event, at: secondsSince1970())
+            eventLogger.report(event)
+        }
+        node = try Node(options: options, report: report, fatal: fatal)
         users = try DeclaredUsers(settings.auth, node, logger: logger)
         peers = try PeerWiring(node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
@@ -75,14 +85,17 @@ final class RunningNode {
         }
         sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
         sharedPlugins.start()
+        backups = try ScheduledBackups(settings, node, peers)
+        traces = tracing.map { TraceExporter($0, report: report) }
         var serving = APIOptions(settings, options.memory, loops: loops)
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
-        let backups = try ScheduledBackups(settings, node, peers)
-        self.backups = backups
+        serving.diagnosis = DiagnosisOptions(settings, marks: marks) { wiring.lookup().members }
+        serving.traces = traces
         if let backups { serving.backupState = { backups.consoleState } }
-        serving.otherMetrics = { [tls, peerTLS] out in
+        serving.otherMetrics = { [tls, peerTLS, backups, traces] out in
+            traces?.writeMetrics(to: &out)
             backups?.writeMetrics(to: &out)
             TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
             tls?.writeMetrics(to: &out)
@@ -100,6 +113,12 @@ final class RunningNode {
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
             pluginsChanged: sharedPlugins.follow, observer: policy.record,
             evicted: { [evicted] reason in evicted.leave(reason, logger) })
+        server.startMonitor()
+        waitUntilServable()
+        try listen()
+    }
+
+    private func waitUntilServable() {
         if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
             logger.warning("still applying the log; requests will wait")
         }
@@ -117,6 +136,10 @@ final class RunningNode {
         if !sharedPlugins.waitUntilLoaded(seconds: 30) {
             logger.warning("the plugins of the cluster are not loaded yet; requests will wait")
         }
+    }
+
+    private func listen() throws {
+        let settings = loaded.configuration
         let clients = server.rpc
         tls?.watchFiles(on: clients.loops[0].eventLoop)
         try Listeners.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
@@ -269,7 +292,25 @@ final class RunningNode {
         sharedPlugins.stop()
         policy.stop()
         try server.stop()
+        traces?.stop()
         return history
+    }
+}
+
+extension TracingOptions {
+    /// From the settings and the variables of this process; nil if tracing is off.
+    ///
+    /// Platforms set the variables for every program. So one that cannot be used is an error only if a setting asks for traces.
+    init?(_ loaded: LoadedConfiguration, warn: (String) -> Void) throws(ConfigurationError) {
+        do {
+            try self.init(
+                loaded.configuration, isSet: { loaded.origin(of: $0) != .standard },
+                environment: ProcessInfo.processInfo.environment)
+        } catch {
+            if loaded.configuration.tracing.isEnabled { throw error }
+            warn("no traces are exported: \(error)")
+            return nil
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 // The services of one event loop, and the routes to them.
 
+import MoonraftDiagnosis
 import MoonraftRPC
 
 /// All services for the clients of one event loop. Confined to that loop.
@@ -18,6 +19,7 @@ final class APILoop {
     private let election: ElectionService
     private let plugins: PluginService
     private let inspection: InspectionService
+    private let diagnosis: DiagnosisService
     private let timers: TimerService?
     private let expiries: ExpiryService?
     private let console: ConsoleFeed?
@@ -26,7 +28,7 @@ final class APILoop {
     init(
         _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
         _ console: ConsoleFeed?, _ collector: MetricsCollector, _ admin: PluginAdministration?,
-        _ reporter: MemberReporter
+        _ reporter: MemberReporter, _ sessions: EmergencySessions
     ) {
         let eventLoop = context.loop.eventLoop
         metrics = MetricsPage(eventLoop) { collector.collect(on: eventLoop) }
@@ -44,6 +46,7 @@ final class APILoop {
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
         inspection = InspectionService(context, rangeThread, reporter)
+        diagnosis = DiagnosisService(path, reporter, passwords, sessions)
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
         expiries = context.loop.index == 0 && gate != nil ? ExpiryService(path) : nil
         context.loop.availability = { [status = context.status] in
@@ -146,6 +149,8 @@ final class APILoop {
         case .usage: path.unary(inspection.usage)
         case .auditSearch: path.administrative(inspection.audit)
         case .memberPlugins: path.administrative(inspection.plugins)
+        case .diagnose: path.administrative(diagnosis.diagnose)
+        case .emergencyDiagnose: path.unary(diagnosis.diagnoseInEmergency)
         case .consoleViewer: path.unary(ConsoleViewer.serve)
         case .consoleFigures, .consoleActivity:
             path.handled { [path, console] _ in ConsoleCall(path, console, method) }
@@ -153,12 +158,13 @@ final class APILoop {
     }
 }
 
-extension APILoop {
-    /// The watchers of this loop that are furthest behind.
-    func slowestWatchers(_ limit: Int) -> [SlowWatcher] { hub.slowest(limit) }
-}
-
 extension APILoop: LoopReporter {
+    func takeObservations() -> LoopObservations {
+        LoopObservations(
+            load: context.loop.accounts.collect(), slowest: context.observer.takeSlowest(),
+            watchers: hub.slowest(MemberRecord.maxWatchers), requiresLogin: path.requiresLogin)
+    }
+
     func report(into statistics: inout LoopStatistics) {
         statistics.watchStreams = hub.streamCount
         statistics.watchers = hub.watcherCount

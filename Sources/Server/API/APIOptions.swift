@@ -3,6 +3,7 @@
 import MoonraftMetrics
 import MoonraftPeering
 import MoonraftSettings
+import MoonraftTracing
 import MoonraftWire
 import NIOCore
 
@@ -82,6 +83,10 @@ package struct APIOptions: Sendable {
     package var asksForClientCertificates = false
     /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).
     package var http = HTTPAccess()
+
+    package var diagnosis = DiagnosisOptions()
+    /// Nil if tracing is off.
+    package var traces: TraceExporter?
 
     package init() {}
 }

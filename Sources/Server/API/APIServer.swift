@@ -28,6 +28,7 @@ package final class APIServer: Sendable {
     private let passwords: PasswordThread
     private let policy: PolicyEngine?
     private let console: ConsoleFeed?
+    private let monitor: Monitor
     private let metricsServer = Mutex<RPCServer?>(nil)
 
     /// Builds all services. The node must be open and not started.
@@ -71,9 +72,11 @@ package final class APIServer: Sendable {
             peers: peers)
         let console =
             options.http.hasConsole
-            ? ConsoleFeed(node: node, options: options, policy: policy, peers: peers) : nil
+            ? ConsoleFeed(node: node, options: options, policy: policy, collector: collector) : nil
         self.console = console
-        let reporter = MemberReporter(policy)
+        monitor = Monitor(node: node, options: options, collector: collector)
+        let reporter = MemberReporter(policy, monitor)
+        let sessions = EmergencySessions()
         peerQueryHandler = { reporter.respond(to: $0, on: $1) }
         let rejections = ConnectionRefusals(logger)
         var configuration = configuration
@@ -91,7 +94,7 @@ package final class APIServer: Sendable {
                     sharedCounters: sharedCounters, window: window)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
-                    collector, admin, reporter)
+                    collector, admin, reporter, sessions)
                 built.withLockedValue { $0.append(NIOLoopBound(served, eventLoop: loop.eventLoop)) }
                 loop.userState = served
                 loop.loginPolicy = served.path
@@ -105,8 +108,10 @@ package final class APIServer: Sendable {
         services = built.withLockedValue { $0 }
         let loops = rpc.loops
         collector.loops.withLock { $0 = loops }
-        console?.loops.withLock { $0 = loops }
     }
+
+    /// Begins to record the member's figures and load. Call it once the node has started.
+    package func startMonitor() { monitor.start() }
 
     /// Receivers of the replica's responses, one for each event loop.
     package var sinks: [any ResponseSink] { rpc.loops.map { LoopResponses($0) } }
@@ -158,6 +163,7 @@ package final class APIServer: Sendable {
         // The waits for the window end one round later.
         for served in services { try served.eventLoop.submit {}.wait() }
         console?.stop()
+        monitor.stop()
         rangeThread.stop()
         rangeThreadHandle.join()
         passwords.stop()

@@ -33,6 +33,9 @@ static const unsigned char command_js[] = {
 static const unsigned char data_css[] = {
 #embed "pages/data.css"
 };
+static const unsigned char diagnosis_js[] = {
+#embed "pages/diagnosis.js"
+};
 static const unsigned char diff_js[] = {
 #embed "pages/diff.js"
 };
@@ -62,6 +65,9 @@ static const unsigned char key_js[] = {
 };
 static const unsigned char keys_js[] = {
 #embed "pages/keys.js"
+};
+static const unsigned char load_js[] = {
+#embed "pages/load.js"
 };
 static const unsigned char operation_js[] = {
 #embed "pages/operation.js"
@@ -106,6 +112,18 @@ static const unsigned char write_js[] = {
 #embed "pages/write.js"
 };
 
+// Debian's package libjs-dygraphs. Without it, the console says that this build has no charts.
+#ifndef MOONRAFT_DYGRAPHS
+#define MOONRAFT_DYGRAPHS "/usr/share/javascript/dygraphs/dygraph.min.js"
+#endif
+static const unsigned char dygraph_js[] = {
+#if __has_embed(MOONRAFT_DYGRAPHS)
+#embed MOONRAFT_DYGRAPHS
+#else
+    '\n'
+#endif
+};
+
 #define PAGE(path, type, bytes) {path, type "; charset=utf-8", bytes, sizeof bytes}
 
 static const struct moonraft_console_file files[] = {
@@ -119,8 +137,10 @@ static const struct moonraft_console_file files[] = {
     PAGE("cluster.js", "text/javascript", cluster_js),
     PAGE("command.js", "text/javascript", command_js),
     PAGE("data.css", "text/css", data_css),
+    PAGE("diagnosis.js", "text/javascript", diagnosis_js),
     PAGE("diff.js", "text/javascript", diff_js),
     PAGE("dom.js", "text/javascript", dom_js),
+    PAGE("dygraph.js", "text/javascript", dygraph_js),
     PAGE("editor.js", "text/javascript", editor_js),
     PAGE("format.js", "text/javascript", format_js),
     PAGE("forms.css", "text/css", forms_css),
@@ -129,6 +149,7 @@ static const struct moonraft_console_file files[] = {
     PAGE("icon.svg", "image/svg+xml", icon_svg),
     PAGE("key.js", "text/javascript", key_js),
     PAGE("keys.js", "text/javascript", keys_js),
+    PAGE("load.js", "text/javascript", load_js),
     PAGE("operation.js", "text/javascript", operation_js),
     PAGE("operations.js", "text/javascript", operations_js),
     PAGE("overview.js", "text/javascript", overview_js),

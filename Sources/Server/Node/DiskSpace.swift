@@ -23,11 +23,13 @@ package enum DiskSpace {
     }
 
     /// The maximum if it is unknown.
-    package static func freeBytes(_ directory: String) -> UInt64 {
+    package static func freeBytes(_ directory: String) -> UInt64 { usage(directory)?.free ?? .max }
+
+    /// The free bytes and the size of the file system; nil if they are unknown.
+    package static func usage(_ directory: String) -> (free: UInt64, size: UInt64)? {
         var statistics = statvfs()
-        guard statvfs(directory, &statistics) == 0 else { return .max }
-        let (bytes, overflow) = UInt64(statistics.f_bavail).multipliedReportingOverflow(
-            by: UInt64(statistics.f_frsize))
-        return overflow ? .max : bytes
+        guard statvfs(directory, &statistics) == 0 else { return nil }
+        let (size, overflow) = UInt64(statistics.f_blocks).multipliedReportingOverflow(by: UInt64(statistics.f_frsize))
+        return overflow || size == 0 ? nil : (UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize), size)
     }
 }

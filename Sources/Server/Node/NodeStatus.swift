@@ -80,6 +80,7 @@ import Synchronization
     package let repairs = Atomic<UInt64>(0)
     package let hashComparisons = Atomic<UInt64>(0)
     package let background = BackgroundPacer()
+    package let syncs = RecentSyncs()
     /// The plain bytes of the records that this process has committed to the backend.
     let committedRecordBytes = Atomic(0)
     /// Complete passes of the scrub, and the bytes of records that it has verified.

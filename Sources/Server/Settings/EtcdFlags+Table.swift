@@ -44,17 +44,6 @@ extension EtcdFlags {
         Rule(names: ["experimental-enable-v2v3"], otherwise: version2),
         Rule(names: ["v2-deprecation"], otherwise: .accepted),
         Rule(names: ["enable-pprof"], isBoolean: true, otherwise: .noted("Go's profiler has no counterpart here")),
-        Rule(
-            names: ["enable-distributed-tracing", "experimental-enable-distributed-tracing"], isBoolean: true,
-            otherwise: .missing("traces are not in this version")),
-        Rule(
-            names: [
-                "distributed-tracing-address", "distributed-tracing-service-name", "distributed-tracing-instance-id",
-                "distributed-tracing-sampling-rate", "experimental-distributed-tracing-address",
-                "experimental-distributed-tracing-service-name", "experimental-distributed-tracing-instance-id",
-                "experimental-distributed-tracing-sampling-rate",
-            ],
-            otherwise: .accepted),
 
         // Logging.
         Rule(names: ["logger"], otherwise: .noted("records are always structured")),

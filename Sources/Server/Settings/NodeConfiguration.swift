@@ -34,6 +34,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var keepalive = KeepaliveLimits()
     package var log = Log()
     package var metrics = Metrics()
+    package var tracing = Tracing()
     package var plugins = Plugins()
 
     package init() {}
@@ -281,6 +282,16 @@ package struct NodeConfiguration: Equatable, Sendable {
 
         package var level = Level.basic
         package var listen: [EndpointURL] = []
+    }
+
+    /// The export of traces.
+    package struct Tracing: Equatable, Sendable {
+        package var isEnabled = false
+        package var address = "localhost:4317"
+        package var serviceName = "etcd"
+        /// Empty means the member's name.
+        package var instanceID = ""
+        package var samplesPerMillion = 0
     }
 
     /// Where plugins come from, and which are bound.

@@ -38,6 +38,9 @@ extension Setting {
             name: "metrics", summary: "Metrics, which the client port serves at /metrics in any case.",
             settings: metrics),
         Section(
+            name: "tracing", summary: "Traces of requests. OpenTelemetry's variables apply where these are not set.",
+            settings: tracing),
+        Section(
             name: "plugins", summary: "Where plugins come from. Each is bound by a [[plugin]] table.", settings: plugins
         ),
     ]
@@ -129,6 +132,35 @@ extension Setting {
             "metrics.listen", \.metrics.listen, flag: "listen-metrics-urls",
             """
             Addresses that serve /metrics and the health pages only, for scrapers that must not reach the data.
+            """),
+    ]
+
+    private static let tracing: [Setting] = [
+        .boolean(
+            "tracing.enabled", \.tracing.isEnabled, flag: "enable-distributed-tracing",
+            """
+            Exports the spans of sampled requests by OTLP. The variable OTEL_EXPORTER_OTLP_ENDPOINT enables it too.
+            """),
+        .string(
+            "tracing.address", \.tracing.address, flag: "distributed-tracing-address",
+            """
+            The collector, as HOST:PORT for gRPC without TLS, or as an http:// or https:// URL.
+            """),
+        .string(
+            "tracing.service-name", \.tracing.serviceName, flag: "distributed-tracing-service-name",
+            """
+            The name of the service in traces. It should be the same on all members.
+            """),
+        .string(
+            "tracing.instance-id", \.tracing.instanceID, flag: "distributed-tracing-instance-id",
+            """
+            The name of this member in traces. Empty means member.name.
+            """),
+        .integer(
+            "tracing.sampling-rate", \.tracing.samplesPerMillion, in: 0...1_000_000, unit: "requests per million",
+            flag: Flag("distributed-tracing-sampling-rate", beyondBounds: .error),
+            """
+            How many of the requests without a traceparent begin a trace. The others are traced if their caller says so.
             """),
     ]
 

@@ -8,11 +8,15 @@ package enum MetricType: String, Sendable { case counter, gauge, histogram }
 package struct Exposition: Sendable {
     /// The name and the labels of a sample, encoded once for many scrapes.
     package struct Series: Sendable {
+        fileprivate let name: String
+        fileprivate let labels: [(String, String)]
         fileprivate let bytes: [UInt8]
 
         package init(_ name: String, labels: [(String, String)]) {
             var out = Exposition(capacity: 0)
             out.append(series: name, labels)
+            self.name = name
+            self.labels = labels
             bytes = out.bytes
         }
     }
@@ -24,8 +28,21 @@ package struct Exposition: Sendable {
     /// - Parameter capacity: the expected size of the page in bytes.
     package init(capacity: Int = 32 << 10) { bytes.reserveCapacity(capacity) }
 
+    /// Set if the samples become values instead of text.
+    private var snapshot: MetricSnapshot?
+    private var isCounter = false
+
+    /// The samples that `write` would put on a page.
+    package static func snapshot(of write: (inout Exposition) -> Void) -> MetricSnapshot {
+        var out = Exposition(capacity: 0)
+        out.snapshot = MetricSnapshot()
+        write(&out)
+        return out.snapshot ?? MetricSnapshot()
+    }
+
     /// Starts a metric family.
     package mutating func family(_ name: String, _ type: MetricType, _ help: String) {
+        guard snapshot == nil else { return isCounter = type == .counter }
         append("# HELP ")
         append(name)
         append(" ")
@@ -37,12 +54,17 @@ package struct Exposition: Sendable {
 
     /// Writes a sample of the current family.
     package mutating func sample(_ name: String, labels: [(String, String)] = [], _ value: Double) {
+        guard snapshot == nil else {
+            if value != 0 || !isCounter { snapshot?.values[name, default: [:]][.init(labels: labels)] = value }
+            return
+        }
         append(series: name, labels)
         append(value: value)
     }
 
     /// The same for a series that is always present.
     package mutating func sample(_ series: Series, _ value: Double) {
+        guard snapshot == nil else { return sample(series.name, labels: series.labels, value) }
         bytes += series.bytes
         append(value: value)
     }
@@ -60,6 +82,11 @@ package struct Exposition: Sendable {
         _ name: String, labels: [(String, String)] = [], bounds: [Double], counts: [UInt64],
         sum: Double
     ) {
+        guard snapshot == nil else {
+            let histogram = MetricSnapshot.Histogram(bounds: bounds, counts: counts, sum: sum)
+            if histogram.count > 0 { snapshot?.histograms[name, default: [:]][.init(labels: labels)] = histogram }
+            return
+        }
         var total: UInt64 = 0
         // Everything before the bound is the same for all buckets.
         let start = Series("\(name)_bucket", labels: labels + [("le", "")]).bytes.dropLast("\"}".utf8.count)

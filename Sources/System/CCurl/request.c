@@ -11,6 +11,8 @@ struct moonraft_curl {
     struct curl_slist *headers;
     buffer body;
     size_t max_body_bytes;
+    int uses_http2;
+    int grpc_status;
     char etag[256];
     char error[CURL_ERROR_SIZE];
 };
@@ -49,6 +51,13 @@ void moonraft_curl_trust(moonraft_curl *client, const char *authorities_file) {
     curl_easy_setopt(client->handle, CURLOPT_CAINFO, authorities_file);
 }
 
+void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file, const char *key_file) {
+    curl_easy_setopt(client->handle, CURLOPT_SSLCERT, certificate_file);
+    curl_easy_setopt(client->handle, CURLOPT_SSLKEY, key_file);
+}
+
+void moonraft_curl_use_http2(moonraft_curl *client) { client->uses_http2 = 1; }
+
 static size_t take_body(char *bytes, size_t size, size_t count, void *context) {
     moonraft_curl *client = context;
     count *= size;
@@ -61,6 +70,11 @@ static size_t take_header(char *line, size_t size, size_t count, void *context) 
     if (count > 5 && count < sizeof client->etag && curl_strnequal(line, "etag:", 5)) {
         snprintf(client->etag, sizeof client->etag, "%.*s", (int)count - 5, line + 5);
     }
+    char number[8];
+    if (count > 12 && curl_strnequal(line, "grpc-status:", 12)) {
+        snprintf(number, sizeof number, "%.*s", count < 20 ? (int)count - 12 : 7, line + 12);
+        client->grpc_status = atoi(number);
+    }
     return count;
 }
 
@@ -71,6 +85,7 @@ moonraft_curl_response moonraft_curl_send(
     client->body.count = 0;
     client->max_body_bytes = max_response_bytes;
     client->etag[0] = client->error[0] = 0;
+    client->grpc_status = -1;
     curl_easy_setopt(handle, CURLOPT_URL, url);
     curl_easy_setopt(handle, CURLOPT_CUSTOMREQUEST, method);
     if (method[0] == 'P') {
@@ -78,7 +93,9 @@ moonraft_curl_response moonraft_curl_send(
         curl_easy_setopt(handle, CURLOPT_POSTFIELDS, count ? body : "");
     }
     curl_easy_setopt(handle, CURLOPT_HTTPHEADER, client->headers);
-    curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)(client->uses_http2 ? CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE : CURL_HTTP_VERSION_1_1));
+    // libcurl 7.88 fails the second request on an HTTP/2 connection without TLS (findings/second-call-without-tls.sh).
+    if (client->uses_http2 && curl_strnequal(url, "http:", 5)) curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
     curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, silence_seconds);
     curl_easy_setopt(handle, CURLOPT_LOW_SPEED_LIMIT, 1L);
@@ -93,6 +110,7 @@ moonraft_curl_response moonraft_curl_send(
     moonraft_curl_response response = {
         .error = client->error[0] ? client->error : curl_easy_strerror(code),
         .etag = client->etag,
+        .grpc_status = client->grpc_status,
         .body = client->body.bytes,
         .count = client->body.count,
     };
@@ -101,5 +119,6 @@ moonraft_curl_response moonraft_curl_send(
     curl_easy_reset(handle);
     curl_slist_free_all(client->headers);
     client->headers = NULL;
+    client->uses_http2 = 0;
     return response;
 }

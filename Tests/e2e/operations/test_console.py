@@ -127,7 +127,7 @@ def test_the_overview_shows_members_load_and_leases(server, client, console):
                and "Put" in console.run("document.getElementById('calls').innerText"), 20)
     console.wait_text("%s (this one)" % server.name, "#members")
     console.wait_text("Leader", "#members")
-    console.wait_text("quota 64.0 MiB", "#figures")
+    console.wait_text("quota 67 MB", "#figures")
     status = client.call("Maintenance.Status")
     if status.leader != status.header.member_id:
         console.wait_text("leader", "#leases")
@@ -144,11 +144,12 @@ def test_a_client_that_does_not_read_is_shown(server, client, console):
         lazy.recv()
         for _ in range(80):
             client.put(b"lag/a", b"x" * 100_000)
+        show(console, "load")
         console.wait_text("lag/…", "#watchers")
-        assert console.run("document.querySelector('#watchers tbody th').innerText") == "127.0.0.1:%d" % lazy.sock.getsockname()[1]
+        assert console.run("document.querySelector('#watchers tbody th').innerText").endswith("127.0.0.1:%d" % lazy.sock.getsockname()[1])
     finally:
         lazy.close()
-    console.wait_text("All watchers of this member are up to date.", "#watchers")
+    console.wait_text("All watchers are up to date.", "#watchers")
 
 
 def test_with_tls(tmp_path, binary, chromium):

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.skipif(program() is None, reason="no Prometheus: scrip
 
 #: They measure the machine, which may be busy with other tests.
 SPEED = {"MoonraftRequestsSlow", "MoonraftPeersSlow", "MoonraftLogDiskSlow", "MoonraftDatabaseDiskSlow",
-         "MoonraftHeartbeatsLate"}
+         "MoonraftHeartbeatsLate", "MoonraftClientFloods", "MoonraftClientSlowed", "MoonraftDiskFilling"}
 
 
 def rate(series, labels=""):

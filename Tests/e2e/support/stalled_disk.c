@@ -3,7 +3,8 @@
  * It concerns the files below a directory `sinks`. While the working directory has a file `stall-CALL`, that call does not
  * return, and it creates the file `stalled`. While it has a file `full`, writes fail with ENOSPC.
  *
- * While it has a file `stall-member`, writes and syncs of the log and the database hang instead.
+ * While it has a file `stall-member`, writes and syncs of the log and the database hang instead. While it has a file
+ * `slow-member`, each of their syncs takes 100 ms.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -33,6 +34,7 @@ static void hang(const char *marker) {
 int fdatasync(int descriptor) {
     if (has_path(descriptor, is_sink)) hang("stall-sync");
     if (has_path(descriptor, is_member)) hang("stall-member");
+    if (has_path(descriptor, is_member) && access("slow-member", F_OK) == 0) usleep(100000);
     return (int)syscall(SYS_fdatasync, descriptor);
 }
 

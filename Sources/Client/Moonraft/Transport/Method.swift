@@ -15,7 +15,7 @@ package struct Method: Sendable {
     package var needsLeader: Bool
     /// Whether the client keeps its side of the stream open after the request.
     var staysOpen = false
-    var needsToken = true
+    package var needsToken = true
 
     package init(_ path: String, _ effect: Effect, in package: String = "etcdserverpb", needsLeader: Bool = true) {
         service = "\(package).\(path.prefix { $0 != "/" })"
@@ -94,6 +94,11 @@ package struct Method: Sendable {
     package static let history = Method("Inspection/History", .read, in: "moonraftpb")
     package static let usage = Method("Inspection/Usage", .read, in: "moonraftpb", needsLeader: false)
     package static let audit = Method("Inspection/Audit", .read, in: "moonraftpb", needsLeader: false)
+    package static let diagnose = Method("Inspection/Diagnose", .read, in: "moonraftpb", needsLeader: false)
+    package static let emergencyDiagnose = Method(
+        "Inspection/EmergencyDiagnose", .read, in: "moonraftpb", needsLeader: false
+    )
+    .with { $0.needsToken = false }
     package static let pluginStatus = Method("Plugins/Status", .read, in: "moonraftpb", needsLeader: false)
     static let pluginReload = Method("Plugins/Reload", .idempotentWrite, in: "moonraftpb", needsLeader: false)
 }

@@ -280,8 +280,8 @@ package struct CompactedWatch: Sendable, Equatable {
     }
 }
 
-/// What the replica knows about a proposal that completed late.
-package struct SlowProposal: Sendable {
+/// What the replica knows about a proposal that was applied or given up.
+package struct FinishedProposal: Sendable {
     /// The encoded command.
     package var entry: [UInt8]
     /// When the replica took the proposal, and when it was applied or given up.

@@ -7,13 +7,14 @@ package protocol ResponseWaiter: AnyObject, Sendable {
     func replicaResponded(_ response: ReplicaResponse)
     /// The client's address for the log; nil when it is not needed. Any thread.
     var requester: String? { get }
-    /// Called before the response if the response is late. Runs on the thread that runs the replica's turn.
-    func isLate(_ proposal: SlowProposal)
+    /// Called before the response to a proposal that was applied or has timed out. Runs on the thread that runs the
+    /// replica's turn.
+    func finished(_ proposal: FinishedProposal)
 }
 
 extension ResponseWaiter {
     package var requester: String? { nil }
-    package func isLate(_ proposal: SlowProposal) {}
+    package func finished(_ proposal: FinishedProposal) {}
 }
 
 package enum ReplicaResponse: Sendable {

@@ -11,6 +11,8 @@ package struct AuditRecord: Sendable {
     package var stage: Stage
     /// The same in all stages of a request.
     package var id: String
+    /// In hexadecimal digits; empty unless the request is traced.
+    package var traceID = ""
     package var microseconds: Int64
     package var clusterID: UInt64
     package var memberID: MemberID

@@ -115,6 +115,7 @@ package final class AuditRecordJSON {
         out.add("\",\"member\":\"")
         out.add(hexadecimal: record.memberID.rawValue)
         out.add("\"")
+        text("trace_id", record.traceID)
         text("peer", record.identity.peer)
         text("user", record.identity.user)
         text("certificate", record.identity.certificate)

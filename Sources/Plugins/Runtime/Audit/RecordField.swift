@@ -46,6 +46,9 @@ package struct RecordField: Sendable {
             "id", .text(luaType: "string", { $0.id }, { $0.id = $1 }),
             "id of the request, the same in both stages and in [the client's error](#what-the-client-sees)"),
         .init(
+            "trace_id", .text(luaType: "string?", { $0.traceID }, { $0.traceID = $1 }),
+            "id of the request's [trace](../operating/tracing.md), if it is sampled"),
+        .init(
             "stage",
             .text(
                 luaType: #""decided"|"completed""#, { $0.stage.rawValue },

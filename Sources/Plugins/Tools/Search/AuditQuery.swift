@@ -8,6 +8,8 @@ package struct AuditQuery: Sendable {
     package var id: String?
     /// "" is an anonymous caller.
     package var user: String?
+    /// The address of the client, without its port.
+    package var address: String?
     /// Requests with an operation on a key below it.
     package var prefix: [UInt8]?
     /// Times as in the records.
@@ -32,7 +34,8 @@ package struct AuditQuery: Sendable {
 
     /// Whether it filters by more than a time range.
     var hasFieldConditions: Bool {
-        isRejected || isWrite || !revisions.isEmpty || prefix != nil || [id, user, rpc, plugin].contains { $0 != nil }
+        isRejected || isWrite || !revisions.isEmpty || prefix != nil
+            || [id, user, address, rpc, plugin].contains { $0 != nil }
     }
 }
 
@@ -60,6 +63,8 @@ struct AuditMatcher {
             marks = [Self.revisionKey]
         } else if let user = query.user.map(Self.escaped), !user.isEmpty {
             marks = [field("user", user)]
+        } else if let address = query.address.map(Self.escaped) {
+            marks = [address]
         } else if let plugin = query.plugin.map(Self.escaped) {
             marks = [Array("{".utf8) + field("id", plugin), Array("plugin ".utf8) + plugin + Array(": ".utf8)]
         } else if query.isRejected {
@@ -102,6 +107,7 @@ struct AuditMatcher {
         if let id = query.id, !Self.hasID(record, id) { return false }
         // Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
         if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
+        if let address = query.address, !Self.isFrom(record, address) { return false }
         if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
         if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
         if query.isRejected, record["allowed"]?.boolean != false { return false }
@@ -145,6 +151,11 @@ struct AuditMatcher {
         guard let time = time(in: line) else { return false }
         if let since = query.since, time.lexicographicallyPrecedes(since.utf8) { return false }
         return query.until.map { time.lexicographicallyPrecedes($0.utf8) } ?? true
+    }
+
+    private static func isFrom(_ record: JSONValue, _ address: String) -> Bool {
+        guard let peer = record["peer"]?.string else { return false }
+        return peer == address || peer.hasPrefix(address + ":") || peer.hasPrefix("[\(address)]:")
     }
 
     private static func hasID(_ record: JSONValue, _ id: String) -> Bool {

@@ -23,6 +23,7 @@ struct AuditCommand: ClientCommand {
     @Option(help: "Everything about the request with this id, which ends the message of a rejection.") var id = ""
     @Option(help: ArgumentHelp("Requests of this user; \"\" for callers without a name.", valueName: "user"))
     var by: String?
+    @Option(help: "Requests from this address, without its port.") var address = ""
     @Option(help: "Requests that name this key, or keys with this prefix.") var prefix: RawArgument?
     @Option(
         help: ArgumentHelp(
@@ -65,6 +66,7 @@ struct AuditCommand: ClientCommand {
     private var request: Moonraftpb_AuditRequest {
         .with {
             $0.id = id
+            $0.address = address
             $0.prefix = Data(prefix?.bytes ?? [])
             $0.since = since
             $0.until = until

@@ -5,11 +5,14 @@ import Glibc
 /// `top`: what the cluster is doing now. A live view on a terminal, a single snapshot otherwise.
 struct TopCommand: ClientCommand {
     static let configuration = CommandConfiguration(
-        commandName: "top", abstract: "Shows members, requests, space, lag and alarms, and keeps the view up to date.",
+        commandName: "top",
+        abstract: "Shows members, requests, space, lag and who causes the load, and keeps the view up to date.",
         discussion: """
             EXAMPLES:
               # Watch the cluster; q ends it
               moonctl top
+              # Who has moved the most bytes in the last hour?
+              moonctl top --once --hour --by bytes
               # One view, for a log or a script
               moonctl top --once
               moonctl top --once -o json
@@ -20,6 +23,8 @@ struct TopCommand: ClientCommand {
     @Flag(help: "Print one view and exit, as without a terminal.") var once = false
     @Option(help: "Time between two samples of the members. (default: 2s)", transform: GoDuration.parse)
     var interval = Duration.seconds(2)
+    @Option(help: "What ranks users, addresses, prefixes and plugins.") var by = LoadReport.Measure.requests
+    @Flag(help: "Show the load of the last hour, instead of the last ten seconds.") var hour = false
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
@@ -29,40 +34,56 @@ struct TopCommand: ClientCommand {
         let probe = ClusterProbe(session.options, interval: interval)
         for endpoint in session.endpoints { probe.follow(endpoint) }
         let isLive = !once && session.options.format == .simple && Screen.isPossible
-        if isLive { return await Self.watch(probe, session, interval) }
+        let doctor = DiagnosisProbe()
+        doctor.follow(DiagnosisClient(session.options, endpoints: session.endpoints), interval: interval)
+        if isLive { return await watch(probe, doctor, session, interval) }
 
         // Rates need two samples of each member.
         let deadline = ContinuousClock.now + interval * 3 + session.options.commandTimeout
         try? await Task.sleep(for: interval)
-        while ContinuousClock.now < deadline, !probe.state.values.allSatisfy(\.isReady) {
+        while ContinuousClock.now < deadline, !probe.state.values.allSatisfy(\.isReady) || doctor.latest == nil {
             try? await Task.sleep(for: .milliseconds(50))
         }
         let overview = ClusterOverview(probe.state)
-        try session.print(TopReport(overview: overview))
+        try session.print(TopReport(overview: overview, diagnosis: doctor.latest, measure: by, isOfHour: hour))
         if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member responds") }
         if overview.members.allSatisfy({ $0.role == .down || $0.role == .up }) {
             throw CommandError(.error, "no member reports its state. A login needs a valid user and a majority")
         }
     }
 
-    private static func watch(_ probe: ClusterProbe, _ session: Session, _ interval: Duration) async {
+    private func watch(_ probe: ClusterProbe, _ doctor: DiagnosisProbe, _ session: Session, _ interval: Duration) async
+    {
         guard let screen = Screen() else { return }
         let context = session.options.context.map { "   context \($0.name)" } ?? ""
         var shown = ContinuousClock.now - interval
         var size = screen.size
+        var measure = by
+        var isOfHour = hour
         while true {
             let now = ContinuousClock.now
             let isResized = screen.size != size
             // Until the first responses are there, every moment counts.
             let isWaiting = probe.state.values.contains { !$0.isReady }
-            if now - shown >= (isWaiting ? shortestInterval : interval) || isResized {
+            if now - shown >= (isWaiting ? Self.shortestInterval : interval) || isResized {
                 shown = now
                 size = screen.size
-                var lines = TopReport(overview: ClusterOverview(probe.state)).lines(.output)
-                lines.insert(Palette.output.paint("moonctl top\(context)   q: quit", .faint), at: 0)
+                let overview = ClusterOverview(probe.state)
+                var lines = TopReport(
+                    overview: overview, diagnosis: doctor.latest, measure: measure, isOfHour: isOfHour
+                ).lines(.output)
+                lines.insert(
+                    Palette.output.paint("moonctl top\(context)   q: quit   b: rank by   h: now or last hour", .faint),
+                    at: 0)
                 screen.draw(lines)
             }
-            if let key = await screen.key(within: .milliseconds(100)), "qQ\u{4}".contains(key) { return }
+            switch await screen.key(within: .milliseconds(100)) {
+            case "q", "Q", "\u{4}": return
+            case "b": measure = measure.next
+            case "h": isOfHour.toggle()
+            default: continue
+            }
+            shown -= interval
         }
     }
 }

@@ -1,11 +1,21 @@
+import Moonraft
 import MoonraftBase
 import MoonraftProgress
+import MoonraftWire
 
 /// The overview as text: for the live view, for a single snapshot, and for programs.
 struct TopReport: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .table] }
 
     let overview: ClusterOverview
+    /// Nil before the first response.
+    var diagnosis: Result<Moonraftpb_DiagnoseResponse, CallError>?
+    var measure = LoadReport.Measure.requests
+    var isOfHour = false
+
+    private var load: LoadReport? {
+        (try? diagnosis?.get()).map { LoadReport(diagnosis: $0, measure: measure, isOfHour: isOfHour) }
+    }
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         for line in lines(.output) { output.line(line) }
@@ -16,6 +26,7 @@ struct TopReport: Report {
     /// More than this share of the quota, or this age of a lag, has a colour.
     private static let highShare = 0.8
     private static let longLag = 5.0
+    private static let shownFindings = 3
 
     func lines(_ palette: Palette) -> [String] {
         let members = overview.members
@@ -31,6 +42,11 @@ struct TopReport: Report {
                 + (leader.map { "leader \($0.name), term \(overview.term)" } ?? noLeader))
         for alarm in overview.alarms { lines.append(palette.paint("Alarm: \(alarm)", .red)) }
         if let backups = overview.backups { lines.append(Self.line(backups, palette)) }
+        let findings = load?.diagnosis.findings ?? []
+        lines += findings.prefix(Self.shownFindings).map { $0.headline(palette) }
+        if !findings.isEmpty {
+            lines.append(palette.paint("moonctl doctor lists all findings, and says what to do", .faint))
+        }
         lines.append("")
         lines += Self.grid(
             [
@@ -45,11 +61,11 @@ struct TopReport: Report {
                 [title, "PER S", "MEAN", "99 %", failures, "BUSY"],
                 works.map { work in
                     [
-                        Cell(work.name), Cell(Self.number(work.perSecond)),
-                        Cell(work.slowSeconds > 0 ? Self.time(work.meanSeconds) : nil),
-                        Cell(work.slowSeconds > 0 ? "<" + Self.time(work.slowSeconds) : nil),
-                        Cell(Self.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
-                        Cell(work.slowSeconds > 0 ? Self.percent(work.load) : nil),
+                        Cell(work.name), Cell(Quantity.number(work.perSecond)),
+                        Cell(work.slowSeconds > 0 ? Quantity.latency(work.meanSeconds) : nil),
+                        Cell(work.slowSeconds > 0 ? "<" + Quantity.latency(work.slowSeconds) : nil),
+                        Cell(Quantity.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
+                        Cell(work.slowSeconds > 0 ? Quantity.percent(work.load) : nil),
                     ]
                 }, palette)
         }
@@ -57,8 +73,13 @@ struct TopReport: Report {
             lines.append("")
             lines.append(
                 palette.paint(
-                    "\(Self.number(overview.slowCalls)) slow calls per second. The logs of the members name them",
+                    "\(Quantity.number(overview.slowCalls)) slow calls per second. The logs of the members name them",
                     .yellow))
+        }
+        lines += load?.lines(palette) ?? []
+        // etcd has no diagnosis, and a member that is down has its line above.
+        if case .failure(let error) = diagnosis, error.code != .unimplemented, !error.mayLackQuorum {
+            lines += ["", palette.paint("Findings and load are not shown: \(error.clientText)", .faint)]
         }
         return lines
     }
@@ -87,21 +108,21 @@ struct TopReport: Report {
         if member.role == .up { return [name, Cell("up, but reports nothing: " + member.failure, .yellow)] }
         let share = member.quotaBytes > 0 ? Double(member.usedBytes) / Double(member.quotaBytes) : nil
         let lag = member.lagEntries.map { entries in
-            "\(entries)" + (member.lagSeconds.map { $0 >= 0.1 ? " (\(time($0)))" : "" } ?? "")
+            "\(entries)" + (member.lagSeconds.map { $0 >= 0.1 ? " (\(Quantity.latency($0)))" : "" } ?? "")
         }
         let behind = member.slowWatchers.map { slow in
             slow > 0 || (member.pendingEvents ?? 0) > 0 ? "\(slow) (\(member.pendingEvents ?? 0) events)" : "0"
         }
         return [
             name, Cell(member.role.rawValue, member.role == .leader ? .bold : nil),
-            Cell(member.requestsPerSecond.map(number)), Cell(ByteSize.text(member.fileBytes)),
+            Cell(member.requestsPerSecond.map(Quantity.number)), Cell(ByteSize.text(member.fileBytes)),
             Cell(ByteSize.text(member.usedBytes)),
-            Cell(share.map(percent), (share ?? 0) > highShare ? .red : nil),
+            Cell(share.map(Quantity.percent), (share ?? 0) > highShare ? .red : nil),
             Cell(lag, (member.lagSeconds ?? 0) > longLag ? .yellow : nil), Cell(member.connections.map { "\($0)" }),
             Cell(member.watchers.map { "\($0)" }), Cell(behind, (member.slowWatchers ?? 0) > 0 ? .yellow : nil),
-            Cell(member.processor.map(percent)),
+            Cell(member.processor.map(Quantity.percent)),
             Cell(member.memoryBytes.map(ByteSize.text)),
-            Cell(member.syncSeconds.map { "<" + time($0) }),
+            Cell(member.syncSeconds.map { "<" + Quantity.latency($0) }),
         ]
     }
 
@@ -127,25 +148,6 @@ struct TopReport: Report {
         return [palette.paint(line(headings.map { Cell($0) }), .bold)] + rows.map(line)
     }
 
-    private static func number(_ value: Double) -> String {
-        let tenths = (value * 10).rounded()
-        if value > 0, value < 10, tenths.truncatingRemainder(dividingBy: 10) != 0 { return "\(tenths / 10)" }
-        return whole(value)
-    }
-
-    /// Members can report any value, including NaN.
-    private static func whole(_ value: Double) -> String { Int(exactly: value.rounded()).map { "\($0)" } ?? "?" }
-
-    private static func percent(_ share: Double) -> String { whole(share * 100) + " %" }
-
-    /// Seconds with two digits: `0.8 ms`, `12 ms`, `1.5 s`.
-    static func time(_ seconds: Double) -> String {
-        if seconds.isInfinite { return "∞" }
-        let (value, unit) =
-            seconds >= 1 ? (seconds, "s") : seconds >= 0.0001 ? (seconds * 1000, "ms") : (seconds * 1e6, "µs")
-        return "\(number(value)) \(unit)"
-    }
-
     // MARK: For programs
 
     func table() -> Table {
@@ -154,7 +156,7 @@ struct TopReport: Report {
             rows: overview.members.map { member in
                 [
                     member.name.isEmpty ? member.endpoint : member.name, member.role.rawValue,
-                    member.requestsPerSecond.map(Self.number) ?? "", ByteSize.text(member.fileBytes),
+                    member.requestsPerSecond.map(Quantity.number) ?? "", ByteSize.text(member.fileBytes),
                     ByteSize.text(member.usedBytes), member.lagEntries.map { "\($0)" } ?? "",
                     member.watchers.map { "\($0)" } ?? "", member.failure,
                 ]
@@ -179,6 +181,10 @@ struct TopReport: Report {
         object.set("members", .array(overview.members.map(Self.json)))
         object.set("calls", .array(overview.calls.map(Self.json)))
         object.set("plugins", .array(overview.hooks.map(Self.json)))
+        if let load {
+            object.set("findings", .array(load.diagnosis.findings.map(\.json)))
+            object.set("load", load.json)
+        }
         return .object(object)
     }
 

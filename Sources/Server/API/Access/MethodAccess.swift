@@ -8,10 +8,11 @@ import MoonraftStateMachine
 import MoonraftWire
 
 extension Method {
-    /// Whether the method needs a user while authentication is on. These four never do, as in etcd.
+    /// Whether the method needs a user while authentication is on. As in etcd, four never do. The fifth
+    /// has a login of its own.
     var needsUser: Bool {
         switch self {
-        case .authStatus, .authenticate, .healthCheck, .healthWatch: false
+        case .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose: false
         default: true
         }
     }
@@ -37,7 +38,7 @@ extension Method {
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins:
+            .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins, .diagnose:
             true
         default: isSerializableRead(message)
         }

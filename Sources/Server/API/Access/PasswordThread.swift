@@ -2,6 +2,7 @@
 
 import MoonraftNode
 import MoonraftRPC
+import MoonraftStateMachine
 import Synchronization
 
 /// One thread for the passwords of the cluster's users.
@@ -43,7 +44,20 @@ final class PasswordThread: Sendable {
         }
     }
 
-    /// Checks a client's password. `done` gets an error if too many passwords wait. It runs on any thread.
+    /// Checks the password of a user. `done` gets an error if too many passwords wait. It runs on the loop of the call.
+    func check(
+        _ password: String, of name: AuthName, in auth: AuthState, for call: ServerCall,
+        _ done: @escaping (Result<Bool, RPCStatus>) -> Void
+    ) {
+        let hash = auth.users[name].flatMap { $0.hasPassword ? $0.passwordHash : nil }
+        let loop = call.loop
+        let back = LoopContinuation(on: loop, done)
+        check(Array(password.utf8.prefix(Bcrypt.maxPasswordBytes)), against: hash, for: call) { result in
+            loop.eventLoop.execute { loop.batch { back.body(result) } }
+        }
+    }
+
+    /// The same for a hash. `done` runs on any thread.
     ///
     /// - Parameter hash: nil for a user who does not exist or has no password. The result is then always false.
     func check(

@@ -179,7 +179,8 @@ extension Admission {
     private func recordDecision() -> Decision {
         guard let evaluation else { return .allow }
         if !state.warnings.isEmpty { call.addTrailers(state.warnings.map { (Trailer.warning, $0) }) }
-        request.trail = evaluation.record(state.rejection)
+        evaluation.noteTimes(on: call)
+        request.trail = evaluation.record(state.rejection, traceID: call.trace?.id)
         return evaluation.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
     }
 

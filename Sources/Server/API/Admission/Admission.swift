@@ -71,9 +71,11 @@ final class Admission {
     private func suspend(
         for dependency: Decision.Dependency, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion
     ) {
+        let since = call.now
         context.hold(message) { resume in
             wait(for: dependency) { [call] failure in call.schedule { resume(failure) } }
         } then: { [self] failure, message in
+            call.spent(dependency.step, from: since, to: call.now)
             path.gate?.refreshIfReloaded()
             let action = state.resumed(
                 failure: failure, isAbandoned: client == nil && !call.isWanted(),
@@ -110,6 +112,16 @@ final class Admission {
         return {
             next.path.gate?.engine.conflicts.add(1, ordering: .relaxed)
             message.withUnsafeBytes { next.run($0, then: completion) }
+        }
+    }
+}
+
+extension Decision.Dependency {
+    fileprivate var step: CallStep {
+        switch self {
+        case .readIndex, .readIndexIfPossible, .lease: .readIndex
+        case .auditRecord: .audit
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases: .queue
         }
     }
 }

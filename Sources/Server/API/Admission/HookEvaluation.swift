@@ -267,16 +267,35 @@ final class HookEvaluation {
 
     // MARK: Audit
 
+    /// Tells the call how long each hook took. Only the durations are known, so the spans follow each other up to now.
+    func noteTimes(on call: ServerCall) {
+        guard startedAt != nil || call.observer != nil else { return }
+        let records = suspension?.records ?? chain.records
+        let microseconds = records.reduce(0) { $0 + Int64($1.microseconds) }
+        call.steps.add(.plugins, nanoseconds: microseconds * 1000)
+        guard let trace = call.trace else { return }
+        var start = max(Instant(call.arrivedAt), .now - .microseconds(microseconds))
+        for record in records {
+            let end = start + .microseconds(record.microseconds)
+            let attributes = [
+                ("moonraft.plugin", record.pluginID), ("moonraft.hook", record.hook.name),
+                ("moonraft.verdict", record.verdict.name),
+            ]
+            trace.add(.init("plugin \(record.pluginID)", from: start, to: end, attributes.map { ($0, .text($1)) }))
+            start = end
+        }
+    }
+
     /// Creates the audit record of the decision. If the request must wait for it, it becomes ``requiredRecord``.
     ///
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
-    func record(_ rejection: RPCStatus?) -> AuditTrail? {
+    func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
         isRecorded = true
         let decided = PolicyGate.Decided(
             request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
             records: suspension?.records ?? chain.records,
             rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
-            additions: additions, statistics: statistics, startedAt: startedAt)
+            additions: additions, statistics: statistics, startedAt: startedAt, traceID: traceID)
         if calledMethod == .dryRun { dryRun = (decided.records, decided.requirements) }
         let (required, trail) = gate.record(decided)
         requiredRecord = required

@@ -1,4 +1,4 @@
-// Activity on this member: plugin decisions, audit records, slow watchers and expiring leases.
+// Activity on this member: plugin decisions, audit records and expiring leases.
 
 import FoundationEssentials
 import MoonraftNode
@@ -11,7 +11,6 @@ import Synchronization
 
 /// Builds the messages of `Console.Activity`. Confined to the thread of the feed.
 final class ConsoleActivity {
-    static let shownWatchers = 10
     private static let shownLeases = 10
     /// Decisions and lines that a new viewer gets.
     private static let keptDecisions = 100
@@ -40,7 +39,7 @@ final class ConsoleActivity {
         isWatched = true
         policy?.decisions.watch(true)
         tail = policy.map { AuditFollower(directory: $0.sinkDirectory) }
-        update([])
+        update()
     }
 
     /// Called when the last viewer disconnects.
@@ -54,16 +53,9 @@ final class ConsoleActivity {
         changes = nil
     }
 
-    func update(_ watchers: [SlowWatcher]) {
+    func update() {
         guard isWatched else { return }
-        state.watchers = watchers.sorted { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
-            var row = Moonraftpb_ConsoleWatcher()
-            row.peer = watcher.peer
-            row.key = Data(watcher.key)
-            row.rangeEnd = Data(watcher.rangeEnd)
-            row.behind = UInt64(clamping: watcher.behind)
-            return row
-        }
+
         state.leases = leases.latest.map { lease in
             var row = Moonraftpb_ConsoleLease()
             row.id = lease.id

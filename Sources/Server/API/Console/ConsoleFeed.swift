@@ -10,8 +10,6 @@ import Synchronization
 
 /// Sends the state of this member to all open consoles. Its thread exists only while there are any.
 final class ConsoleFeed: Sendable {
-    /// Set before the server listens.
-    let loops = Mutex<[ServerLoop]>([])
 
     enum Topic { case statistics, activity }
     typealias ViewerID = UInt64
@@ -39,17 +37,17 @@ final class ConsoleFeed: Sendable {
     private let node: Node
     private let options: APIOptions
     private let policy: PolicyEngine?
-    private let peers: @Sendable () -> [PeerCounters]
+    private let collector: MetricsCollector
     private let state = Mutex(State())
     private let wake = Mailbox<Void>(capacity: 1)
 
     init(
-        node: Node, options: APIOptions, policy: PolicyEngine?, peers: @escaping @Sendable () -> [PeerCounters]
+        node: Node, options: APIOptions, policy: PolicyEngine?, collector: MetricsCollector
     ) {
         self.node = node
         self.options = options
         self.policy = policy
-        self.peers = peers
+        self.collector = collector
     }
 
     /// - Returns: nil if there are too many viewers.
@@ -81,7 +79,7 @@ final class ConsoleFeed: Sendable {
     // MARK: The thread
 
     private func run() {
-        var statistics = ConsoleStatistics(node: node, options: options, peers: peers)
+        var statistics = ConsoleStatistics(node: node, options: options, peers: collector.peers)
         let activity = ConsoleActivity(node: node, policy: policy)
         var nextSample: Instant = .distantPast
         var woken: [Void] = []
@@ -93,11 +91,10 @@ final class ConsoleFeed: Sendable {
             let now = Instant.now
             if now >= nextSample {
                 nextSample = now + Self.interval
-                let samples = sampleLoops()
-                statistics.update(samples.map(\.statistics), now: now)
+                statistics.update(collector.sampleLoops { _ in }.map(\.statistics), now: now)
                 deliver(.statistics, toNew: false) { statistics.latest }
                 if topics.contains(.activity) {
-                    activity.update(samples.flatMap(\.slowest))
+                    activity.update()
                     deliver(.activity, toNew: false) { activity.changes }
                 }
             }
@@ -140,22 +137,4 @@ final class ConsoleFeed: Sendable {
         for receiver in receivers { receiver.deliver(message) }
     }
 
-    /// The statistics of one event loop.
-    struct LoopSample: Sendable {
-        var statistics: LoopStatistics
-        var slowest: [SlowWatcher] = []
-    }
-
-    private func sampleLoops() -> [LoopSample] {
-        loops.withLock { $0 }.compactMap { loop in
-            try? loop.eventLoop.submit { () -> LoopSample in
-                var sample = LoopSample(statistics: LoopStatistics(rpc: loop.statistics))
-                if let served = loop.userState as? APILoop {
-                    served.report(into: &sample.statistics)
-                    sample.slowest = served.slowestWatchers(ConsoleActivity.shownWatchers)
-                }
-                return sample
-            }.wait()
-        }
-    }
 }

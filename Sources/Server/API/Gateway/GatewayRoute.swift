@@ -110,6 +110,9 @@ struct GatewayRoute {
         "inspection/audit": Self(.auditSearch, Moonraftpb_AuditRequest.self, Moonraftpb_AuditResponse.self),
         "inspection/plugins": Self(.memberPlugins, Moonraftpb_PluginsRequest.self, Moonraftpb_PluginsResponse.self),
         "inspection/scan": Self(.scan, Moonraftpb_ScanRequest.self, Moonraftpb_ScanResponse.self),
+        "inspection/diagnose": Self(.diagnose, Moonraftpb_DiagnoseRequest.self, Moonraftpb_DiagnoseResponse.self),
+        "inspection/emergency-diagnose": Self(
+            .emergencyDiagnose, Moonraftpb_EmergencyDiagnoseRequest.self, Moonraftpb_DiagnoseResponse.self),
         "plugins/run": Self(.pluginRunJob, Moonraftpb_PluginRunJobRequest.self, Moonraftpb_PluginRunJobResponse.self),
         "plugins/list": Self(.pluginList, Moonraftpb_PluginListRequest.self, Moonraftpb_PluginListResponse.self),
         "plugins/piece": Self(

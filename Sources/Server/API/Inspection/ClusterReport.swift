@@ -1,10 +1,21 @@
 import MoonraftAuditView
+import MoonraftBase
+import MoonraftDiagnosis
 import MoonraftPeering
+import MoonraftReplica
 import MoonraftWire
 
 /// What all members have reported about one query.
 struct ClusterReport {
-    private(set) var members: [(name: String, report: Moonraftpb_MemberReport)] = []
+    struct Entry {
+        let id: MemberID
+        let name: String
+        /// If the member does not respond, the report has only the problem.
+        let responds: Bool
+        let report: Moonraftpb_MemberReport
+    }
+
+    private(set) var members: [Entry] = []
 
     /// Asks this member and all others. Calls `body` once on the loop of `context`, after a few seconds at most.
     static func collect(
@@ -16,28 +27,32 @@ struct ClusterReport {
         let others = context.options.queryPeers(encoded) ?? loop.eventLoop.makeSucceededFuture([])
         reporter.respond(to: encoded, on: loop.eventLoop).and(others).assumeIsolated().whenSuccess { own, others in
             var all = ClusterReport()
-            all.add(context.node.options.name, own)
+            all.add(MemberName(id: context.node.memberID, name: context.node.options.name), own)
             for other in others {
-                let name = other.member.name.isEmpty ? other.member.id.description : other.member.name
                 switch other.result {
-                case .success(let report): all.add(name, report)
-                case .failure(let failure): all.members.append((name, .with { $0.problem = failure.message }))
+                case .success(let report): all.add(other.member, report)
+                case .failure(let failure):
+                    all.add(other.member, .with { $0.problem = failure.message }, responds: false)
                 }
             }
             loop.batch { body(all) }
         }
     }
 
-    mutating func add(_ name: String, _ encoded: [UInt8]) {
+    private mutating func add(_ member: MemberName, _ encoded: [UInt8]) {
         let report = try? Moonraftpb_MemberReport(serializedBytes: encoded)
-        members.append((name, report ?? .with { $0.problem = "its report cannot be decoded" }))
+        add(member, report ?? .with { $0.problem = "its report cannot be decoded" }, responds: true)
+    }
+
+    private mutating func add(_ member: MemberName, _ report: Moonraftpb_MemberReport, responds: Bool) {
+        members.append(Entry(id: member.id, name: member.text, responds: responds, report: report))
     }
 
     var problems: [Moonraftpb_MemberProblem] {
-        members.filter { !$0.report.problem.isEmpty }.map { name, report in
+        members.filter { !$0.report.problem.isEmpty }.map { member in
             .with {
-                $0.member = name
-                $0.message = report.problem
+                $0.member = member.name
+                $0.message = member.report.problem
             }
         }
     }

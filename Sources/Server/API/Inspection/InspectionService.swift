@@ -172,8 +172,8 @@ final class InspectionService {
         ClusterReport.collect(.with { $0.plugins = wanted }, context, reporter) { [context] report in
             var response = Moonraftpb_PluginsResponse()
             response.header = context.generatedHeader()
-            for (name, member) in report.members where member.problem.isEmpty && !wanted.failures {
-                response.plugins[name] = member.plugins
+            for member in report.members where member.report.problem.isEmpty && !wanted.failures {
+                response.plugins[member.name] = member.report.plugins
             }
             response.failures = report.members.flatMap(\.report.failures).sorted { $0.time < $1.time }
             response.problems = report.problems

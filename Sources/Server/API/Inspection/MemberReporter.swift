@@ -21,9 +21,13 @@ final class MemberReporter: Sendable {
     private static let maxRecordBytes = 2 << 20
 
     private let policy: PolicyEngine?
+    private let monitor: Monitor
     private let searches = Atomic(0)
 
-    init(_ policy: PolicyEngine?) { self.policy = policy }
+    init(_ policy: PolicyEngine?, _ monitor: Monitor) {
+        self.policy = policy
+        self.monitor = monitor
+    }
 
     /// - Parameter query: a `MemberQuery`.
     /// - Returns: a `MemberReport`. The future never fails.
@@ -35,6 +39,7 @@ final class MemberReporter: Sendable {
                 loop.makeSucceededFuture(
                     .with { $0.failures = policy?.failures.latest(of: AuditQuery.id(in: request.requestID)) ?? [] })
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
+            case .diagnose(let request): monitor.report(request, on: loop)
             case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
@@ -107,6 +112,7 @@ extension AuditQuery {
         self.init()
         id = request.id.isEmpty ? nil : Self.id(in: request.id)
         user = request.hasUser ? request.user : nil
+        address = request.address.isEmpty ? nil : request.address
         prefix = request.prefix.isEmpty ? nil : Array(request.prefix)
         since = try time(request.since)
         until = try time(request.until)

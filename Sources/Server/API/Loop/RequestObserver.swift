@@ -1,7 +1,11 @@
-// Reports slow requests, one log line each, without values.
+// Reports slow requests, without values: one log line each, and the slowest to the monitor.
 
+import Foundation
+import MoonraftBase
+import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
+import MoonraftWire
 import NIOCore
 
 /// Checks the finished calls of one event loop.
@@ -12,6 +16,14 @@ final class RequestObserver {
     private let isFine: Bool
     private static let fineTime: Duration = .milliseconds(5)
     private(set) var slowRequests: UInt64 = 0
+
+    /// Diagnoses show this much of a key.
+    static let maxKeyBytes = 256
+    private static let maxSlowest = 5
+    private static let minSlowest = TimeAmount.milliseconds(1)
+    /// The slowest first. A call must take longer than the floor to be one of them.
+    private var slowest: [Moonraftpb_SlowCall] = []
+    private var slowestFloor = RequestObserver.minSlowest
 
     /// - Parameter slowTime: requests that take longer are reported; `.never` turns reports off.
     init(report: @escaping LogEventHandler, slowTime: Duration) {
@@ -25,15 +37,56 @@ final class RequestObserver {
     /// - Parameter about: describes the request; evaluated only if it was slow.
     func finished(_ call: ServerCall, _ about: @autoclosure () -> SlowRequest = SlowRequest()) {
         let elapsed = (isFine ? NIODeadline.now() : call.loop.now) - call.arrivedAt
-        if elapsed > slow { report(call, elapsed, about()) }
+        guard elapsed > min(slow, slowestFloor), let method = Method(call), method.flow == .unary,
+            !method.waitsForOthers,
+            !method.asksAllMembers, !method.hashesPassword
+        else { return }
+        let about = about()
+        if elapsed > slow { report(call, method, elapsed, about) }
+        if elapsed > slowestFloor { keep(call, method, elapsed, key: about.key) }
     }
 
-    private func report(_ call: ServerCall, _ took: TimeAmount, _ about: SlowRequest) {
-        guard let method = Method(call), method.flow == .unary, !method.waitsForOthers, !method.searchesAudit,
-            !method.hashesPassword
-        else {
-            return
+    /// Whether a call that ends now would be among the slowest.
+    func isAmongSlowest(_ call: ServerCall) -> Bool { call.loop.now - call.arrivedAt > slowestFloor }
+
+    /// The slowest calls since the last time.
+    func takeSlowest() -> [Moonraftpb_SlowCall] {
+        defer {
+            slowest = []
+            slowestFloor = Self.minSlowest
         }
+        return slowest
+    }
+
+    private func keep(_ call: ServerCall, _ method: Method, _ elapsed: TimeAmount, key: [UInt8]) {
+        let took = Duration(elapsed)
+        // The rest of a read is the time in the store.
+        let rest = (
+            method == .range || method == .txn && call.steps[.replication] == .zero ? "read" : "other",
+            took - call.steps.total
+        )
+        let steps = CallStep.allCases.map { ($0.name, call.steps[$0]) } + [rest]
+        let slowCall = Moonraftpb_SlowCall.with {
+            $0.time = timeSince1970().wholeMilliseconds
+            $0.method = method.name
+            $0.user = call.client.user ?? ""
+            $0.peer = call.peer.description
+            $0.key = Data(key.prefix(Self.maxKeyBytes))
+            $0.code = call.code.name
+            $0.seconds = took.inSeconds
+            $0.steps = steps.filter { $0.1 > took / 20 }.sorted { $0.1 > $1.1 }.map { name, time in
+                .with {
+                    $0.name = name
+                    $0.seconds = time.inSeconds
+                }
+            }
+        }
+        slowest.insert(slowCall, at: slowest.firstIndex { $0.seconds < slowCall.seconds } ?? slowest.count)
+        guard slowest.count > Self.maxSlowest else { return }
+        slowestFloor = TimeAmount(.seconds(slowest.removeLast().seconds))
+    }
+
+    private func report(_ call: ServerCall, _ method: Method, _ took: TimeAmount, _ about: SlowRequest) {
         slowRequests &+= 1
         var request = about
         request.method = method.path

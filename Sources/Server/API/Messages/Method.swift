@@ -27,7 +27,7 @@ enum Method: Int, CaseIterable {
     case importData
     case consoleFigures, consoleActivity, consoleViewer
     case call
-    case dryRun, history, usage, auditSearch, memberPlugins, scan
+    case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -52,7 +52,8 @@ enum Method: Int, CaseIterable {
             "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
-        case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan: "moonraftpb.Inspection"
+        case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan, .diagnose, .emergencyDiagnose:
+            "moonraftpb.Inspection"
         case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
@@ -130,6 +131,8 @@ enum Method: Int, CaseIterable {
         case .usage: "Usage"
         case .auditSearch: "Audit"
         case .memberPlugins: "Plugins"
+        case .diagnose: "Diagnose"
+        case .emergencyDiagnose: "EmergencyDiagnose"
         }
     }
 
@@ -146,12 +149,12 @@ enum Method: Int, CaseIterable {
     /// Whether a call waits for other clients. Such calls are not reported as slow.
     var waitsForOthers: Bool { self == .lock || self == .campaign }
 
-    /// Whether a call searches the audit files of all members. Such calls are not reported as slow either.
-    var searchesAudit: Bool { self == .auditSearch || self == .history }
+    /// Whether a call asks all members. Such calls are not reported as slow either.
+    var asksAllMembers: Bool { [.auditSearch, .history, .diagnose, .emergencyDiagnose].contains(self) }
 
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
-        service == Method.pluginList.service || self == .auditSearch || self == .memberPlugins || self == .scan
+        service == Method.pluginList.service || [.auditSearch, .memberPlugins, .scan, .diagnose].contains(self)
     }
 
     /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.
@@ -160,14 +163,15 @@ enum Method: Int, CaseIterable {
     /// Whether JSON requests must be same-origin. Other sites could otherwise read the response through an operator's
     /// browser.
     var isForOwnPages: Bool {
-        service == Method.consoleViewer.service || isAdministrative || self == .history || self == .dryRun
+        service == Method.consoleViewer.service || isAdministrative
+            || [.history, .dryRun, .emergencyDiagnose].contains(self)
     }
 
     /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
     var isServedByLearner: Bool {
         switch self {
         case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-            .pluginReload:
+            .pluginReload, .diagnose, .emergencyDiagnose:
             true
         default: false
         }
@@ -180,7 +184,7 @@ enum Method: Int, CaseIterable {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .consoleFigures, .consoleViewer:
+            .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose:
             true
         default: false
         }

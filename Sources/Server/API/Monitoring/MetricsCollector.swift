@@ -1,27 +1,50 @@
 // Collects the data for `/metrics` from the threads that own it.
 
+import MoonraftBase
+import MoonraftDiagnosis
+import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
+import MoonraftWire
 import NIOCore
 import Synchronization
 
-/// Adds the counters of an event loop's services to those of the RPC server. Called on that loop.
+/// What the services of an event loop know about it. Called on that loop.
 protocol LoopReporter: AnyObject {
+    /// Adds their counters to those of the RPC server.
     func report(into statistics: inout LoopStatistics)
+    /// Returns what has happened since the last call. Only the ``Monitor`` may call it.
+    func takeObservations() -> LoopObservations
 }
 
-/// Collects the statistics of all event loops for `/metrics`.
+/// What an event loop has seen of its clients.
+struct LoopObservations: Sendable {
+    let load: [LoadAccounts.Entry]
+    let slowest: [Moonraftpb_SlowCall]
+    let watchers: [Moonraftpb_LaggingWatcher]
+    let requiresLogin: Bool
+}
+
+/// Collects the statistics of all event loops, for `/metrics`, the console and the ``Monitor``.
 final class MetricsCollector: Sendable {
+    /// What the monitor has found last.
+    struct CheckResults {
+        var failing: Set<String> = []
+        var disk: (free: UInt64, size: UInt64)?
+        var sampledAt = Instant.now
+    }
+
     /// Set before the server listens.
     let loops = Mutex<[ServerLoop]>([])
+    let checks = Mutex(CheckResults())
+    let peers: @Sendable () -> [PeerCounters]
     private let node: Node
     private let options: APIOptions
     private let policy: PolicyEngine?
-
     private let sharedCounters: SharedCounters
-    private let peers: @Sendable () -> [PeerCounters]
+    private let settingsHash: UInt32
 
     init(
         node: Node, options: APIOptions, policy: PolicyEngine?,
@@ -32,25 +55,62 @@ final class MetricsCollector: Sendable {
         self.node = node
         self.options = options
         self.policy = policy
+        settingsHash = options.diagnosis.settingsHash
     }
 
+    /// The page `/metrics`.
     func collect(on eventLoop: any EventLoop) -> EventLoopFuture<[UInt8]> {
-        let parts = loops.withLock { $0 }.map { loop in
-            loop.eventLoop.submit { () -> LoopStatistics in
-                var statistics = LoopStatistics(rpc: loop.statistics)
-                (loop.userState as? any LoopReporter)?.report(into: &statistics)
-                return statistics
-            }
+        let parts = loops.withLock { $0 }.map { loop in loop.eventLoop.submit { Self.statistics(of: loop) } }
+        let ofPlugins = policy?.metricsText(on: eventLoop) ?? eventLoop.makeSucceededFuture("")
+        return EventLoopFuture.whenAllSucceed(parts, on: eventLoop).and(ofPlugins).map { [self] loops, ofPlugins in
+            var out = Exposition(capacity: 256 << 10)
+            writeWithoutPlugins(loops, to: &out)
+            out.append(ofPlugins)
+            return out.bytes
         }
-        let node = node
-        let options = options
-        let sharedCounters = sharedCounters
-        let peers = peers()
-        let extra = policy?.metricsText(on: eventLoop) ?? eventLoop.makeSucceededFuture("")
-        return EventLoopFuture.whenAllSucceed(parts, on: eventLoop).and(extra).map { loops, extra in
-            MetricsEndpoint.text(
-                node: node, options: options, loops: loops, sharedCounters: sharedCounters, peers: peers,
-                extra: extra)
+    }
+
+    /// Asks one loop after the other, and blocks meanwhile.
+    ///
+    /// - Parameter more: runs on each loop.
+    func sampleLoops<More: Sendable>(_ more: @escaping @Sendable (ServerLoop) -> More) -> [(
+        statistics: LoopStatistics, more: More
+    )] {
+        loops.withLock { $0 }.compactMap { loop in
+            try? loop.eventLoop.submit { (Self.statistics(of: loop), more(loop)) }.wait()
         }
+    }
+
+    /// All metrics except those that plugins define. It runs no script.
+    func writeOwn(_ loops: [LoopStatistics], to out: inout Exposition) {
+        writeWithoutPlugins(loops, to: &out)
+        policy?.writeHostMetrics(to: &out)
+    }
+
+    private static func statistics(of loop: ServerLoop) -> LoopStatistics {
+        var statistics = LoopStatistics(rpc: loop.statistics)
+        (loop.userState as? any LoopReporter)?.report(into: &statistics)
+        return statistics
+    }
+
+    private func writeWithoutPlugins(_ loops: [LoopStatistics], to out: inout Exposition) {
+        MetricsEndpoint.write(
+            node: node, options: options, loops: loops, sharedCounters: sharedCounters, peers: peers(), to: &out)
+        let results = checks.withLock { $0 }
+        out.family(
+            "moonraft_check_failing", .gauge, "Whether this check of `moonctl doctor` finds something on the member.")
+        for name in MemberRecord.checkNames {
+            out.sample("moonraft_check_failing", labels: [("check", name)], results.failing.contains(name) ? 1 : 0)
+        }
+        out.single(
+            "moonraft_monitor_age_seconds", .gauge, "Time since the member has last examined itself.",
+            (Instant.now - results.sampledAt).inSeconds)
+        out.single(
+            "moonraft_settings_hash", .gauge, "A hash of the settings that should be the same on all members.",
+            Double(settingsHash))
+        guard let disk = results.disk else { return }
+        out.single(
+            "moonraft_disk_free_bytes", .gauge, "Free bytes on the disk of the data directory.", Double(disk.free))
+        out.single("moonraft_disk_size_bytes", .gauge, "The size of the disk of the data directory.", Double(disk.size))
     }
 }

@@ -21,11 +21,10 @@ struct LoopStatistics: Sendable {
 
 /// Builds the text from statistics that were collected on their own threads.
 enum MetricsEndpoint {
-    static func text(
+    static func write(
         node: Node, options: APIOptions, loops: [LoopStatistics], sharedCounters: SharedCounters,
-        peers: [PeerCounters], extra: String
-    ) -> [UInt8] {
-        var out = Exposition(capacity: 256 << 10)
+        peers: [PeerCounters], to out: inout Exposition
+    ) {
         var rpc = loops.first?.rpc
         for other in loops.dropFirst() { rpc?.add(other.rpc) }
         if let rpc { grpc(rpc, &out) }
@@ -45,8 +44,6 @@ enum MetricsEndpoint {
         options.otherMetrics(&out)
         PeerMetrics.write(peers, node: node, to: &out)
         ProcessMetrics.write(to: &out)
-        out.append(extra)
-        return out.bytes
     }
 
     /// Half of the page's lines, each with the position of its counter.

@@ -49,7 +49,8 @@ extension Method {
         case .call: .call
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan:
+            .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
+            .emergencyDiagnose:
             nil
         }
     }
@@ -61,6 +62,7 @@ extension Method {
         case .lock, .campaign, .proclaim, .resign: .txn
         case .unlock: .deleteRange
         case .leader, .observe, .history, .usage: .range
+        case .diagnose: .status
         case .dryRun: .dryRun
         case .auditSearch: .auditSearch
         case .pluginPutPiece: .pluginUpload

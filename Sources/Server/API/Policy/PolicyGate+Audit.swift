@@ -18,6 +18,8 @@ extension PolicyGate {
         let statistics: ScriptStatistics?
         /// When the hooks started; nil if no script ran.
         let startedAt: Instant?
+        /// Nil unless the request is sampled.
+        let traceID: String?
     }
 
     /// Creates the audit records of a decision.
@@ -39,7 +41,7 @@ extension PolicyGate {
         guard isRecorded || needsTrail else { return (nil, nil) }
 
         let now = Instant.now
-        var record = newRecord(request, identity)
+        var record = newRecord(request, identity, traceID: decided.traceID)
         record.decisions = decided.records
         if hasFailed { engine.failures.note(record, id: outbox.memberPrefix + record.id) }
         if let startedAt = decided.startedAt { record.hooksMicroseconds = (now - startedAt).wholeMicroseconds }
@@ -71,12 +73,14 @@ extension PolicyGate {
         return (nil, trail)
     }
 
-    private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity) -> AuditRecord {
+    private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity, traceID: String?) -> AuditRecord {
         var request = request
         plugins.set.markSecrets(in: &request)
-        return AuditRecord(
+        var record = AuditRecord(
             stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
             memberID: context.node.memberID, request: request, identity: identity)
+        if let traceID { record.traceID = traceID }
+        return record
     }
 
     /// Calls that an unauthenticated caller may be allowed to make, and that touch no data.
@@ -109,7 +113,7 @@ extension PolicyGate {
         let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)
         let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
         guard isWanted || isNeeded else { return nil }
-        var record = newRecord(request, identity)
+        var record = newRecord(request, identity, traceID: call.trace?.id)
         record.isAllowed = isAllowed
         record.ignoresStages = true
         var fate = isUnauthenticated(identity) ? AuditTrail.Disposition.limitedIfRejected : .written

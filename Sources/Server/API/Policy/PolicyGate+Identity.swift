@@ -4,6 +4,7 @@ import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStateMachine
 
 extension PolicyGate {
@@ -141,30 +142,41 @@ extension PolicyGate {
         _ call: ServerCall, user: String, password: String, trail: AuditTrail?,
         _ done: @escaping (Result<String, RPCStatus>) -> Void
     ) {
-        var request = AuthnRequest(
-            .password(user: user, password: Array(password.utf8)))
+        let ask = { [self] (problem: NodeError?) in
+            if let problem { return done(.failure(RPCStatus(problem))) }
+            checkPassword(call, user: user, password: password, trail: trail) { [self] result in
+                switch result {
+                case .success((_, let login)): issueToken(for: login, done)
+                case .failure(let status): done(.failure(status))
+                }
+            }
+        }
+        guard plugins.set.authnReadsStore && !context.isReadable(serializable: false) else { return ask(nil) }
+        context.whenReadIndexIsApplied(ask)
+    }
+
+    /// Checks a password on the worker thread, with the store as this member has it.
+    func checkPassword(
+        _ call: ServerCall, user: String, password: String, trail: AuditTrail?,
+        _ done: @escaping (Result<(PluginIdentity, PluginLogin), RPCStatus>) -> Void
+    ) {
+        var request = AuthnRequest(.password(user: user, password: Array(password.utf8)))
         request.peer = "\(call.peer)"
-        let engine = engine
         let loop = context.loop
-        let back = LoopContinuation(on: context.loop) { [self] (outcome: AuthnOutcome) in
+        let back = LoopContinuation(on: loop) { (outcome: AuthnOutcome) in
             guard case .identity(let identity) = outcome, let login = identity.login else {
                 if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
                 // Return the same error for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }
-            issueToken(for: login, done)
+            done(.success((identity, login)))
         }
-        let dropped = LoopContinuation(on: context.loop) { (_: Void) in done(.failure(.tooManyRequests)) }
-        let ask = { [request] (problem: RPCStatus?) in
-            if let problem { return done(.failure(problem)) }
-            engine.worker.authenticate(request, for: call) { outcome in
-                loop.eventLoop.execute { loop.batch { back.body(outcome) } }
-            } drop: {
-                loop.eventLoop.execute { loop.batch { dropped.body(()) } }
-            }
+        let dropped = LoopContinuation(on: loop) { (_: Void) in done(.failure(.tooManyRequests)) }
+        engine.worker.authenticate(request, for: call) { outcome in
+            loop.eventLoop.execute { loop.batch { back.body(outcome) } }
+        } drop: {
+            loop.eventLoop.execute { loop.batch { dropped.body(()) } }
         }
-        guard plugins.set.authnReadsStore && !context.isReadable(serializable: false) else { return ask(nil) }
-        context.whenReadIndexIsApplied { ask($0.map(RPCStatus.init)) }
     }
 
     /// All members learn the token from the log. If the plugins have been replaced since they checked the password, the first

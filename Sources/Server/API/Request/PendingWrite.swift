@@ -16,8 +16,9 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     private let entry: [UInt8]
     private let showsRevision: Bool
     let requester: String?
-    /// Set if the log was slow. The replica sets it before it responds, while the loop does not use it.
-    private var late: SlowProposal?
+    /// The replica sets these before it responds, while the loop does not use them.
+    private var proposal: FinishedProposal?
+    private var finishedAt = Instant.distantPast
     private var slot: ProposalWindow.Slot?
 
     init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, requester: String?) {
@@ -51,10 +52,34 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
         }
     }
 
-    func isLate(_ proposal: SlowProposal) { late = proposal }
+    func finished(_ proposal: FinishedProposal) {
+        self.proposal = proposal
+        finishedAt = .now
+    }
+
+    /// Tells the call where the time of its entry went, if anybody will ask.
+    ///
+    /// - Parameter index: nil if the entry was not applied.
+    private func noteTimes(index: UInt64?) {
+        let call = request.call
+        let context = request.context
+        guard let proposal, call.observer != nil || context.observer.isAmongSlowest(call) else { return }
+        let ready = call.trace?.lastEnd ?? Instant(call.arrivedAt) + call.steps.total
+        // A turn that was running has taken the entry with the time at which it began.
+        let taken = min(max(ready, proposal.since), finishedAt)
+        let sync = index.flatMap(context.status.syncs.time).flatMap { $0.upperBound <= finishedAt ? $0 : nil }
+        // A turn that syncs the log itself does not read the clock afterwards.
+        let committed = min(max(taken, proposal.until, sync?.upperBound ?? taken), finishedAt)
+        call.spent(.queue, from: ready, to: taken)
+        call.spent(.replication, from: taken, to: committed)
+        if let sync { call.spent(.sync, from: max(taken, sync.lowerBound), to: sync.upperBound) }
+        guard let index else { return }
+        call.spent(.apply, from: committed, to: finishedAt)
+        call.trace?.note("moonraft.log_index", Int64(clamping: index))
+    }
 
     private func description(_ changed: EventBatch? = nil) -> SlowRequest {
-        SlowRequest(late, changed, arrivedAt: Instant(request.call.arrivedAt))
+        SlowRequest(proposal, changed, arrivedAt: Instant(request.call.arrivedAt))
     }
 
     func replicaResponded(_ response: ReplicaResponse) {
@@ -63,6 +88,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
         if let slot = slot.take() { request.context.proposals.release(slot, after: response) }
         switch response {
         case .applied(let result, let index, let term):
+            noteTimes(index: index)
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
             if request.trail?.retriesConflict(result, index: index, term: term, request.call) == true { return }
             request.trail?.applied(result)
@@ -81,6 +107,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
                     at: position, about: description(result.events))
             }
         case .rejected(let error):
+            noteTimes(index: nil)
             request.reject(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
         default: preconditionFailure("a command got the response \(response)")
         }
@@ -96,6 +123,7 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
     private let body: () throws -> Void
     /// The request, if the plugins must evaluate it again after they have changed.
     private let message: [UInt8]?
+    private let since: Instant
 
     init(
         _ request: Request, _ about: @escaping () -> SlowRequest, again message: [UInt8]?,
@@ -105,6 +133,7 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
         self.request = request
         self.about = about
         self.body = body
+        since = request.call.now
         loopIndex = request.context.loop.index
     }
 
@@ -120,6 +149,7 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
     }
 
     func replicaResponded(_ response: ReplicaResponse) {
+        request.call.spent(.readIndex, from: since, to: request.call.now)
         switch response {
         case .readReady: request.call.schedule(resume)
         case .rejected(let error): request.reject(RPCStatus(error), about: about())

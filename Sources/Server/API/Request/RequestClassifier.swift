@@ -58,6 +58,31 @@ struct RequestClassifier {
         prefixes.first { key.starts(with: $0.prefix) }?.requestClass ?? .normal
     }
 
+    /// The first key of a request; nil if its method has none. It looks only where encoders put it.
+    static func firstKey(_ method: Method, _ message: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        func leading(_ number: UInt32?, of message: UnsafeRawBufferPointer) -> (
+            field: UInt32, bytes: UnsafeRawBufferPointer
+        )? {
+            var fields = ProtoReader(message)
+            for _ in 0..<3 {
+                guard let tag = try? fields.next() else { break }
+                if number == nil || tag.field == number { return (try? fields.slice(tag)).map { (tag.field, $0) } }
+                if (try? fields.skip(tag)) == nil { break }
+            }
+            return nil
+        }
+        switch method {
+        case .put, .range, .deleteRange: return leading(1, of: message)?.bytes
+        case .txn:
+            guard let (field, element) = leading(nil, of: message) else { return nil }
+            // A comparison, or an operation with its request.
+            return
+                (field == 1 ? leading(3, of: element) : leading(nil, of: element).flatMap { leading(1, of: $0.bytes) })?
+                .bytes
+        default: return nil
+        }
+    }
+
     private static func isSingleKey(_ delete: UnsafeRawBufferPointer) -> Bool { field(2, of: delete).isEmpty }
 
     /// The bytes of a field; empty if it is missing. As in every decoder, the last one counts.
@@ -81,7 +106,7 @@ extension Method {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseGrant, .leaseTimeToLive, .leaseLeases, .lock,
             .campaign, .proclaim, .leader, .observe, .call, .dryRun, .history, .usage, .scan, .snapshot, .importData,
-            .authenticate:
+            .authenticate, .emergencyDiagnose:
             false
         default: true
         }

@@ -43,10 +43,14 @@ extension PolicyGate {
         case nil: return .invalidToken
         }
         if caller.user.isEmpty { return .needsAdministrator("a plugin checks credentials, so log in") }
+        return mayAdminister(caller, isOnlyAsking: isOnlyAsking)
+            ? nil : .needsAdministrator("the plugins do not allow this user to administer the cluster")
+    }
+
+    func mayAdminister(_ caller: PluginIdentity, isOnlyAsking: Bool = false) -> Bool {
         let chain = isOnlyAsking ? dryRunPlugins : plugins
         chain.beginRequest()
-        return chain.authorize(PluginRequest(rpc: .authEnable), caller).isAllowed
-            ? nil : .needsAdministrator("the plugins do not allow this user to administer the cluster")
+        return !caller.user.isEmpty && chain.authorize(PluginRequest(rpc: .authEnable), caller).isAllowed
     }
 }
 

@@ -4,6 +4,7 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftText
+import MoonraftTracing
 
 /// Checks every call before its service sees it. Confined to one event loop.
 final class RequestPath {
@@ -13,6 +14,8 @@ final class RequestPath {
     let gate: PolicyGate?
     let leaderWatch: LeaderWatch
     private let classifier: RequestClassifier
+    /// Nil if tracing is off.
+    private var sampler: Sampler?
     private(set) var clientVersions = ClientVersions()
     /// The handlers of the unary methods, by method. Requests that must be evaluated again start there.
     var handlers: [MethodKind] = []
@@ -24,6 +27,7 @@ final class RequestPath {
             gate?.userName(call, isCurrent: isCurrent) ?? ""
         }
         leaderWatch = LeaderWatch(context)
+        sampler = context.options.traces?.sampler
         classifier = RequestClassifier(prefixWeights: context.options.prefixWeights)
     }
 
@@ -33,13 +37,25 @@ final class RequestPath {
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ begin: @escaping UnaryHandler
     ) {
         call.requestClass = call.peer.isAdminSocket ? .critical : classifier.requestClass(method, message)
+        call.prefixAccount = RequestClassifier.firstKey(method, message).map(context.loop.accounts.account)
+        if sampler != nil { beginTrace(call, method) }
         guard call.hold(messageBytes: message.count) else { return drop(call, .tooManyRequests) }
         if context.loop.scheduler.mayRun { return begin(call, message) }
         let kept = message.array
+        let since = call.now
         call.schedule { [self] in
+            call.spent(.queue, from: since, to: call.now)
             guard call.isWanted() else { return drop(call, .abandoned) }
             kept.withUnsafeBytes { begin(call, $0) }
         }
+    }
+
+    private func beginTrace(_ call: ServerCall, _ method: Method) {
+        // A request that is evaluated again keeps its trace.
+        guard call.observer == nil, call.isOpen else { return }
+        let parent = call.metadata.withValue("traceparent", TraceContext.init) ?? nil
+        guard let sampled = sampler?.sample(parent: parent), let exporter = context.options.traces else { return }
+        call.observer = CallTrace(call, method, sampled, exporter)
     }
 
     /// Rejects a request without decoding it. Its audit record still names the user.
@@ -60,6 +76,7 @@ final class RequestPath {
             if Method(call)?.isCritical == true { call.requestClass = .critical }
             // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
             let isStream = Method(call)?.flow != .unary
+            if sampler != nil, !isStream, let method = Method(call) { beginTrace(call, method) }
             let handler =
                 call.isFromUnauthenticatedClient ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
             return isStream ? leaderWatch.guarding(call, handler) : handler
@@ -106,6 +123,8 @@ final class RequestPath {
 extension Serving {
     /// Whether a member that serves no clients accepts a call all the same.
     fileprivate func admits(_ method: Method?, from peer: PeerAddress) -> Bool {
+        // These members still have their users, and the operator needs to learn what is wrong with them.
+        if self == .stalled || self == .otherHistory { return method == .diagnose || method == .emergencyDiagnose }
         guard level != .nothing, let method, method.isAdministration else { return false }
         // Everybody is an administrator while authentication is off.
         return self != .awaitingUsers || peer.isAdminSocket || [.healthCheck, .healthWatch, .status].contains(method)

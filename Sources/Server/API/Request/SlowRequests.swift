@@ -8,8 +8,8 @@ import MoonraftReplica
 import MoonraftStateMachine
 
 extension SlowRequest {
-    /// Describes a write by its log entry if the log was the slow part, otherwise by the first key that it changed.
-    init(_ proposal: SlowProposal?, _ changed: EventBatch?, arrivedAt: Instant) {
+    /// Describes a write by its log entry, or without one by the first key that it changed.
+    init(_ proposal: FinishedProposal?, _ changed: EventBatch?, arrivedAt: Instant) {
         self.init()
         guard let proposal else {
             guard let changed, let event = changed.events.first else { return }

@@ -71,11 +71,11 @@ final class AuthService {
 
     private func logIn(_ request: Request, _ login: Etcdserverpb_AuthenticateRequest, attempts: Int) {
         let auth = context.node.auth
-        let hash = auth.users[AuthName(login.name)].flatMap { $0.hasPassword ? $0.passwordHash : nil }
-        let back = LoopContinuation(on: context.loop) { [self] (result: Result<Bool, RPCStatus>) in
+        let name = AuthName(login.name)
+        passwords.check(login.password, of: name, in: auth, for: request.call) { [self] result in
             do {
                 if try result.get() { return signIn(request, login, auth.revision, attempts: attempts) }
-                if hash != nil {
+                if auth.users[name]?.hasPassword == true {
                     reportFailure(request, login.name)
                     throw RPCStatus.authenticationFailed
                 }
@@ -84,13 +84,7 @@ final class AuthService {
                 request.reject(RPCStatus(error))
             }
         }
-        let loop = context.loop
-        passwords.check(
-            Array(login.password.utf8.prefix(Bcrypt.maxPasswordBytes)), against: hash,
-            for: request.call
-        ) { result in
-            loop.eventLoop.execute { loop.batch { back.body(result) } }
-        }
+
     }
 
     private func reportFailure(_ request: Request, _ user: String) {

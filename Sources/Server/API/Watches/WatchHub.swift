@@ -8,10 +8,12 @@
 // join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
 import DequeModule
+import Foundation
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
+import MoonraftWire
 import NIOCore
 
 /// The watch hub of one event loop.
@@ -103,14 +105,18 @@ final class WatchHub {
     }
 
     /// The watchers that are furthest behind.
-    func slowest(_ limit: Int) -> [SlowWatcher] {
+    func slowest(_ limit: Int) -> [Moonraftpb_LaggingWatcher] {
         if slowWatcherCount == 0 { return [] }
         let behind = all.watchers.filter { $0.state != .synced && $0.nextRevision <= deliveredRevision }
         return behind.sorted { $0.nextRevision < $1.nextRevision }.prefix(limit).compactMap { watcher in
             guard let range = group(of: watcher) else { return nil }
-            return SlowWatcher(
-                peer: watcher.stream.peer, key: range.key.array, rangeEnd: range.rangeEnd.array,
-                behind: deliveredRevision - watcher.nextRevision + 1)
+            return .with {
+                $0.user = watcher.stream.client.user ?? ""
+                $0.peer = watcher.stream.peer
+                $0.key = Data(range.key.array.prefix(RequestObserver.maxKeyBytes))
+                $0.rangeEnd = Data(range.rangeEnd.array.prefix(RequestObserver.maxKeyBytes))
+                $0.behind = UInt64(clamping: deliveredRevision - watcher.nextRevision + 1)
+            }
         }
     }
 

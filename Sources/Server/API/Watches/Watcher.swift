@@ -48,15 +48,6 @@ final class Watcher {
     }
 }
 
-/// A watcher that has not received all events.
-struct SlowWatcher: Sendable {
-    var peer: String
-    var key: [UInt8]
-    var rangeEnd: [UInt8]
-    /// The number of revisions that it is behind.
-    var behind: Int64
-}
-
 /// Sends events to the client of a watcher. Confined to the event loop.
 protocol WatcherStream: AnyObject {
     /// The client's address.

@@ -105,6 +105,7 @@ final class ArchiveContext: Sendable {
             progress.base = timeline.bases.last?.index.map { (timeline.history, $0) }
             if let written, written.history == timeline.history, timeline.restorableIndex < written.index {
                 progress.lostThrough = written.index
+                statistics.withLock { $0.restorableTime = min($0.restorableTime, $0.lastTime) }
                 node.report(
                     .note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
             }
@@ -134,6 +135,11 @@ final class ArchiveContext: Sendable {
                 if let writer, writer == own { try store.remove(file) }
             }
         }
+    }
+
+    /// For work that is not repeated.
+    func warnIfFails(_ consequence: String, _ work: () throws -> Void) {
+        do { try work() } catch { node.report(.note(.warning, "\(consequence): \(error)")) }
     }
 
     func reportFailure(_ error: any Error) {

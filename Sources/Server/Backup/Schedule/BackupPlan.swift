@@ -83,7 +83,11 @@ package struct BackupPlan: Sendable {
     }
 
     /// The next number ends a history. So do the few after it, because an operator may have deleted those between.
-    private static func ends(_ history: UInt32, by other: UInt32) -> Bool { (1...16).contains(other &- history) }
+    private static func ends(_ history: UInt32, by other: UInt32) -> Bool {
+        (1...maxSkippedHistories).contains(other &- history)
+    }
+
+    private static let maxSkippedHistories: UInt32 = 16
 
     /// The history that this member continues.
     var timeline: Timeline { Timeline(history: current.min() ?? view.firstHistory, bases: names, changes: changes) }

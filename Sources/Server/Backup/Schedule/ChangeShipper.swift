@@ -60,7 +60,9 @@ final class ChangeShipper {
 
     /// The last step, before the member stops.
     func finish() {
-        if end != nil, context.mayWrite { try? ship() }
+        if end != nil, context.mayWrite {
+            context.warnIfFails("the last changes were not archived before this member stopped", ship)
+        }
         resign()
     }
 
@@ -84,7 +86,7 @@ final class ChangeShipper {
     }
 
     private func resign() {
-        if end != nil { try? merge() }
+        if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
         small = ([], [])
         context.statistics.withLock { $0.areChangesFailing = false }
@@ -188,8 +190,10 @@ final class ChangeShipper {
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
         try write(frames, as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
-        OwnedThread(name: "backup-io") { [store = context.store] in
-            for name in names where (try? store.remove(name.text)) == nil { return }
+        OwnedThread(name: "backup-io") { [context] in
+            context.warnIfFails("merged objects stay in the archive until they expire") {
+                for name in names { try context.store.remove(name.text) }
+            }
         }.detach()
     }
 

@@ -3,13 +3,15 @@
 import { call, session, Stream } from "./gateway.js";
 import { connectionFlags } from "./command.js";
 import { cluster } from "./cluster.js";
+import { diagnosis } from "./diagnosis.js";
 import { byID, element, fill, setText } from "./dom.js";
 import { seconds } from "./format.js";
-import { refuseDetails, showDetails, showFigures, showMembers } from "./overview.js";
+import { refuseDetails, showDetails, showMembers, showOverview } from "./overview.js";
 import { refuseActivity, showActivity } from "./activity.js";
 import { forgetAudit, openAudit } from "./audit.js";
 import { closeKey } from "./key.js";
 import { forgetKeys, openKeys } from "./keys.js";
+import { showLoad } from "./load.js";
 import { showOperations } from "./operations.js";
 import { forgetPlugins, openPlugins } from "./plugins.js";
 import { openUndo } from "./undo.js";
@@ -18,8 +20,10 @@ import { forgetUsers, openUsers } from "./users.js";
 import { viewer } from "./viewer.js";
 
 /** What opens each view. The streams keep the others up to date. */
-const openers = { overview() {}, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: openOperations };
+const openers = { overview: showOverview, load: showLoad, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: openOperations };
 const views = Object.keys(openers);
+/** These show the diagnosis, so they also work without a quorum. */
+const diagnosisViews = ["overview", "load"];
 /** The user whose data the views hold. Its text in an editor survives the end of its session. */
 let lastUser;
 let connection = "connecting";
@@ -30,9 +34,9 @@ let refusal = "";
 const figures = new Stream("console/figures", () => ({}), {
   message(now) {
     // The first attempt may have met a member that was not ready.
-    if (viewer.isUnknown) loadViewer();
+    if (viewer.isUnknown) loadViewer().then(followDiagnosis);
     cluster.take(now);
-    showFigures(now);
+    showOverview();
     showOperations();
     showState();
   },
@@ -59,6 +63,22 @@ function hideActivity(text) {
   refuseActivity(text);
 }
 
+diagnosis.onChange = () => {
+  showOverview();
+  showLoad();
+  if (!session.emergency) return;
+  connection = diagnosis.problem ? "lost" : "open";
+  showState();
+};
+
+diagnosis.onEmergencyEnd = () => leave("The cluster has a quorum again. Please sign in as usual.");
+
+/** Polls only while a view shows the result. */
+function followDiagnosis() {
+  if (diagnosisViews.some((view) => !byID(view).hidden) && (viewer.isAdministrator || session.emergency)) diagnosis.start();
+  else diagnosis.stop();
+}
+
 cluster.onMembers = () => {
   showMembers();
   showOperations(true);
@@ -77,6 +97,7 @@ function showState() {
   setText(state, texts[connection]);
   state.className = `connection ${{ open: "good", lost: "bad", refused: "bad" }[connection] ?? ""}`;
   if (connection === "open" && cluster.figures) showAlerts(problems());
+  else if (connection === "open" && session.emergency) showAlerts([{ level: "bad", text: "You have signed in without a quorum. You see diagnostics, but no keys, and can change nothing." }]);
   else if (refusal) showAlerts([{ level: "bad", text: refusal }]);
   else if (connection === "lost") showAlerts([{ level: "bad", text: "This member does not respond. The page shows what was true before." }]);
   setText(byID("where"), cluster.members.length ? cluster.name(cluster.own) : "");
@@ -123,16 +144,20 @@ function showView() {
   if (byID("navigation").hidden) return;
   const wanted = location.hash.slice(1).split("/")[0];
   // A user with a part of the keys has come for these.
-  const view = views.includes(wanted) ? wanted : viewer.mayReadAll(new Uint8Array()) || viewer.readable.length === 0 ? "overview" : "keys";
+  const first = session.emergency || viewer.mayReadAll(new Uint8Array()) || viewer.readable.length === 0 ? "overview" : "keys";
+  const offered = session.emergency ? diagnosisViews : views;
+  const view = offered.includes(wanted) ? wanted : first;
   const isChange = byID(view).hidden;
   for (const each of views) {
     byID(each).hidden = each !== view;
     const link = document.querySelector(`header nav a[href="#${each}"]`);
+    link.hidden = !offered.includes(each);
     if (each === view) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   if (isChange) scrollTo(0, 0);
   openers[view]();
+  followDiagnosis();
 }
 
 byID("tls-flags").value = connectionFlags.text;
@@ -159,7 +184,8 @@ async function enter() {
   if (session.user !== lastUser) forget();
   lastUser = session.user;
   byID("login").hidden = true;
-  await loadViewer();
+  if (session.emergency) hideActivity("Not shown without a quorum.");
+  else await loadViewer();
   // The session may have ended.
   if (!byID("login").hidden) return;
   byID("navigation").hidden = false;
@@ -167,7 +193,7 @@ async function enter() {
   setText(byID("user"), session.user ?? "");
   setText(byID("sign"), session.user ? "Sign out" : "Sign in");
   byID("sign").hidden = false;
-  figures.start();
+  if (!session.emergency) figures.start();
   showView();
 }
 
@@ -178,6 +204,7 @@ function leave(text = "") {
   session.end();
   connection = "connecting";
   Object.assign(cluster, { figures: undefined, members: [], signature: "" });
+  diagnosis.forget();
   closeKey();
   showAlerts([]);
   setText(byID("connection"), "");
@@ -193,7 +220,7 @@ function leave(text = "") {
 }
 
 session.onExpired = () => {
-  if (byID("login").hidden) leave(session.token ? "The session has ended. Please sign in again." : "");
+  if (byID("login").hidden) leave(session.user ? "The session has ended. Please sign in again." : "");
 };
 
 byID("sign").addEventListener("click", () => {
@@ -208,6 +235,20 @@ document.querySelector(".skip").addEventListener("click", (event) => {
 });
 byID("back").addEventListener("click", () => enter());
 
+async function signIn(name, password) {
+  try {
+    return { token: (await call("auth/authenticate", { name, password })).token };
+  } catch (error) {
+    // The codes of a timeout and of a missing leader.
+    if (![4, 14].includes(error.code)) throw error;
+    const response = await call("inspection/emergency-diagnose", { name, password }).catch((failure) => {
+      if (failure.isForbidden) throw new Error("The cluster has no quorum, so only an administrator can sign in.");
+      throw failure.isQuorumBack ? error : failure;
+    });
+    return { emergency: response.session };
+  }
+}
+
 byID("login-form").addEventListener("submit", async (event) => {
   event.preventDefault();
   const form = event.target;
@@ -217,14 +258,11 @@ byID("login-form").addEventListener("submit", async (event) => {
   problem.textContent = "";
   button.disabled = true;
   try {
-    const answer = await call("auth/authenticate", { name, password });
-    session.begin(name, answer.token);
+    session.begin(name, await signIn(name, password));
     form.reset();
     enter();
   } catch (error) {
-    // The codes of a timeout and of a missing leader.
-    const hint = [4, 14].includes(error.code) ? ". Signing in needs a majority of the members." : "";
-    problem.textContent = error.message + hint;
+    problem.textContent = error.message;
     form.elements.password.focus();
   } finally {
     button.disabled = false;
@@ -248,6 +286,7 @@ function prepareTables() {
 async function start() {
   prepareTables();
   addEventListener("hashchange", showView);
+  if (session.emergency) return enter();
   try {
     const status = await call("auth/status");
     // Plugins can ask for a user, too, so there is a way to sign in anyway.
@@ -257,6 +296,9 @@ async function start() {
     if (error.needsLogin) return;
     // A plugin denies even this call to callers without a name.
     if (error.isForbidden && !session.token) return leave();
+    // Without a quorum, it takes a call that needs no leader to learn whether this member wants a login.
+    const needsLogin = await call("console/viewer").then(() => false, (failure) => failure.isForbidden || failure.needsLogin || failure.isTransient);
+    if (needsLogin && error.code !== 0 && !session.token) return leave();
     // The streams try again by themselves.
   }
   enter();

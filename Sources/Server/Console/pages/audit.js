@@ -41,14 +41,14 @@ export function forgetAudit() {
 
 /** The filters of the form. An id finds its request whatever the other fields say. */
 function request() {
-  const { id, user, prefix, since, until, writes, rejected } = form.elements;
+  const { id, user, address, prefix, since, until, writes, rejected } = form.elements;
   if (id.value.trim()) return { id: id.value.trim() };
-  const time = (field) => (field.value ? new Date(field.value).toISOString() : undefined);
-  return { user: user.value || undefined, prefix: toBase64(parse(prefix.value)), since: time(since), until: time(until), writes: writes.checked, rejected: rejected.checked };
+  const time = (field) => (field.value ? new Date(`${field.value}Z`).toISOString() : undefined);
+  return { user: user.value || undefined, address: address.value.trim() || undefined, prefix: toBase64(parse(prefix.value)), since: time(since), until: time(until), writes: writes.checked, rejected: rejected.checked };
 }
 
-function commandOf({ id, user, prefix, since, until, writes, rejected }) {
-  const values = Object.entries({ id, by: user, since, until }).filter(([, value]) => value).map(([flag, value]) => ` --${flag}=${quote(value)}`);
+function commandOf({ id, user, address, prefix, since, until, writes, rejected }) {
+  const values = Object.entries({ id, by: user, address, since, until }).filter(([, value]) => value).map(([flag, value]) => ` --${flag}=${quote(value)}`);
   return moonctl(["audit", ...values, prefix && ` --prefix=${quoteBytes(fromBase64(prefix))}`, writes && " --writes", rejected && " --refused"].filter(Boolean).join(""));
 }
 

@@ -1,4 +1,4 @@
-// Numbers, sizes and times as people read them.
+// Numbers, sizes and times as people read them, in the units and the time zone of moonctl.
 
 const decimal = new Intl.NumberFormat("en-US");
 
@@ -15,21 +15,28 @@ export function rate(number) {
 
 export function size(bytes) {
   let value = Number(bytes ?? 0);
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const units = ["B", "kB", "MB", "GB", "TB", "PB"];
   let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
+  while (value >= 1000 && unit < units.length - 1) {
+    value /= 1000;
     unit += 1;
   }
-  return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
+  return `${unit === 0 || value >= 9.95 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
+}
+
+export function percent(share) {
+  return `${share > 0 && share < 0.095 ? Number((share * 100).toFixed(1)) : Math.round(share * 100)} %`;
+}
+
+/** Seconds with two digits. */
+export function latency(seconds) {
+  if (seconds === 0) return "0";
+  const [value, unit] = seconds >= 1 ? [seconds, "s"] : seconds >= 0.0001 ? [seconds * 1000, "ms"] : [seconds * 1e6, "µs"];
+  return `${value < 10 ? Number(value.toFixed(1)) : Math.round(value)} ${unit}`;
 }
 
 export function microseconds(value) {
-  if (value < 1) return "under 1 µs";
-  if (value < 1000) return `${Math.round(value)} µs`;
-  if (value < 10_000) return `${(value / 1000).toFixed(1)} ms`;
-  if (value < 1_000_000) return `${Math.round(value / 1000)} ms`;
-  return `${(value / 1_000_000).toFixed(1)} s`;
+  return value < 1 ? "under 1 µs" : latency(value / 1e6);
 }
 
 export function seconds(value) {
@@ -40,16 +47,12 @@ export function seconds(value) {
   return `${Math.round(total / 86_400)} d`;
 }
 
-/** The time of day in the browser's zone. */
 export function clock(date) {
-  const parts = [date.getHours(), date.getMinutes(), date.getSeconds()];
-  return parts.map((part) => String(part).padStart(2, "0")).join(":");
+  return moment(date).slice("2000-01-01 ".length);
 }
 
-/** Date and time in the browser's zone. */
 export function moment(date) {
-  const parts = [date.getFullYear(), date.getMonth() + 1, date.getDate()];
-  return `${parts.map((part) => String(part).padStart(2, "0")).join("-")} ${clock(date)}`;
+  return Number.isNaN(date.getTime()) ? "" : `${date.toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
 /** An id of a member or lease, which JSON has as a decimal text, as moonctl prints it. */

@@ -29,24 +29,29 @@ export class CallError extends Error {
     return [0, 4, 14].includes(this.code);
   }
 
+  /** Whether an emergency session was rejected because it is no longer needed. */
+  get isQuorumBack() {
+    return this.code === 9;
+  }
+
   get isForbidden() {
     return this.code === 7;
   }
 }
 
-/** The user and token of this tab. They end with it. */
+/** The user of this tab, and its token or, without a quorum, its emergency session. They end with the tab. */
 export const session = {
   ...JSON.parse(sessionStorage.getItem(storageName) ?? "{}"),
   /** Called when the server no longer accepts the token. */
   onExpired: () => {},
 
-  begin(user, token) {
-    Object.assign(this, { user, token });
-    sessionStorage.setItem(storageName, JSON.stringify({ user, token }));
+  begin(user, { token, emergency }) {
+    Object.assign(this, { user, token, emergency });
+    sessionStorage.setItem(storageName, JSON.stringify({ user, token, emergency }));
   },
 
   end() {
-    Object.assign(this, { user: undefined, token: undefined });
+    Object.assign(this, { user: undefined, token: undefined, emergency: undefined });
     sessionStorage.removeItem(storageName);
   },
 };
@@ -60,6 +65,8 @@ function failed(error) {
 export async function call(path, message = {}) {
   const headers = { "Content-Type": "application/json" };
   if (session.token) headers.Authorization = session.token;
+  // Otherwise a member without a leader would keep these calls for seconds.
+  if (["auth/status", "auth/authenticate"].includes(path)) headers["Grpc-Metadata-hasleader"] = "true";
   let response;
   let answer;
   try {

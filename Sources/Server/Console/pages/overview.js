@@ -1,10 +1,13 @@
 // The view "Overview".
 
 import { cluster } from "./cluster.js";
-import { Chart } from "./chart.js";
-import { fromBase64, showRange } from "./bytes.js";
-import { badge, byID, element, fill, setText } from "./dom.js";
-import { count, hex, microseconds, plural, rate, seconds, size } from "./format.js";
+import { showCharts } from "./chart.js";
+import { fromBase64, show } from "./bytes.js";
+import { diagnosis } from "./diagnosis.js";
+import { badge, byID, commandBox, element, fill, replace, setText } from "./dom.js";
+import { count, hex, latency, microseconds, percent, plural, rate, seconds, size } from "./format.js";
+import { keyAddress } from "./key.js";
+import { viewer } from "./viewer.js";
 
 /** A statistic with its name, value, and a line of detail below. */
 class Figure {
@@ -20,69 +23,113 @@ class Figure {
   }
 }
 
-const charts = { rate: new Chart(), latency: new Chart() };
 const meter = element("meter", { min: 0, max: 1, low: 0.8, high: 0.95, optimum: 0, "aria-label": "Used part of the quota", hidden: true });
 const figures = {
-  rate: new Figure("Requests per second", charts.rate.element),
-  latency: new Figure("Mean latency", charts.latency.element),
+  rate: new Figure("Requests per second"),
+  latency: new Figure("Mean latency"),
   database: new Figure("Database", meter),
   keys: new Figure("Keys"),
   watchers: new Figure("Watchers"),
   connections: new Figure("Connections"),
 };
 
-export function showFigures(now) {
+/** Shows the cluster to an administrator, and this member to everybody else. */
+export function showOverview() {
+  const { latest, past } = diagnosis;
+  const states = latest ? latest.members.flatMap((member) => member.state ?? []) : [cluster.figures ?? []].flat();
+  const local = viewer.isAdministrator ? `This member only. ${diagnosis.problem}` : "This member only. An administrator sees the whole cluster.";
+  setText(byID("scope"), latest ? diagnosis.scope : local);
+  byID("doctor").hidden = !latest;
+  byID("past").hidden = !past;
+  if (latest) showFindings(latest.findings ?? []);
+  if (past && past !== drawn && !byID("overview").hidden) showCharts((drawn = past), diagnosis.span);
+  if (states.length) showFigures(states);
+  showMembers();
+}
+
+/** The response that the charts show. */
+let drawn;
+
+byID("span").addEventListener("change", (event) => {
+  diagnosis.span = Number(event.target.value);
+  diagnosis.start();
+});
+
+function showFindings(findings) {
+  const list = byID("findings");
+  // A command stays while somebody selects or copies it.
+  if (list.contains(document.activeElement) || (!getSelection().isCollapsed && getSelection().containsNode(list, true))) return;
+  const levels = { CRITICAL: ["Critical", "bad"], WARNING: ["Warning", "warn"], INFO: ["Info", "accent"] };
+  const items = findings.map(({ severity = "INFO", members, text, key, advice, command, runbook }) =>
+    element(
+      "li",
+      {},
+      element("p", {}, badge(...(levels[severity] ?? levels.WARNING)), " ", element("strong", {}, members ? `${members.join(", ")}: ` : "", text), " ",
+        key && element("a", { href: keyAddress("in", fromBase64(key)) }, element("code", {}, show(fromBase64(key))))),
+      element("p", {}, advice, " ", element("span", { class: "hint" }, `See ${runbook}.`)),
+      command && commandBox(command),
+    ));
+  replace(list, items.length ? items : element("li", {}, badge("Healthy", "good"), " The checks have found nothing."));
+}
+
+/** @param states the statistics of one or more members. */
+function showFigures(states) {
+  const sum = (field) => states.reduce((total, state) => total + Number(state[field] ?? 0), 0);
+  // The store is the same on all members, so the most advanced one speaks for it.
+  const now = states.reduce((best, state) => (Number(state.header.revision) > Number(best.header.revision) ? state : best));
   const header = now.header;
   figures.keys.set(
     count(now.keys),
     `revision ${count(header.revision)}, ${now.compact_revision > 0 ? `history since ${count(now.compact_revision)}` : "with all history"}`,
   );
-  const slow = Number(now.slow_watchers ?? 0);
+  const slow = sum("slow_watchers");
   figures.watchers.set(
-    count(now.watchers),
-    !now.watchers ? "nobody watches" : slow === 0 ? "all up to date" : `${count(slow)} behind by ${plural(now.waiting_revisions ?? 0, "revision")}`,
+    count(sum("watchers")),
+    !sum("watchers") ? "nobody watches" : slow === 0 ? "all up to date" : `${count(slow)} behind by ${plural(sum("waiting_revisions"), "revision")}`,
   );
-  figures.connections.set(count(now.connections), `term ${count(header.raft_term)}, log index ${count(now.commit_index)}`);
-  showDatabase(now);
-  if (now.milliseconds) showCalls(now.calls ?? [], Number(now.milliseconds) / 1000);
-  showMembers();
+  figures.connections.set(count(sum("connections")), `term ${count(header.raft_term)}, log index ${count(now.commit_index)}`);
+  showDatabase(now, states.flatMap((state) => state.backups ?? []));
+  if (sum("milliseconds")) showCalls(states);
 }
 
-function showDatabase(now) {
+function showDatabase(now, backups) {
   const [used, quota] = [Number(now.db_size_in_use ?? 0), Number(now.db_size_quota ?? 0)];
-  const age = now.backups?.age_seconds;
-  const backup = !now.backups ? "" : age === undefined ? ", no backup yet" : `, backed up ${seconds(age)} ago`;
+  const age = Math.min(...backups.map((each) => Number(each.age_seconds ?? Infinity)));
+  const backup = backups.length === 0 ? "" : age === Infinity ? ", no backup yet" : `, backed up ${seconds(age)} ago`;
   figures.database.set(size(used), `${quota ? `quota ${size(quota)}` : "no quota"}, file ${size(now.db_size)}${backup}`);
   meter.hidden = quota === 0;
   if (quota) meter.value = used / quota;
 }
 
-function showCalls(calls, interval) {
-  const rows = calls
-    .map((call) => ({
-      method: call.method,
-      count: Number(call.count),
-      failed: Number(call.failed ?? 0),
-      mean: Number(call.mean_microseconds ?? 0),
-      bound: Number(call.p99_milliseconds ?? 0),
-    }))
-    .sort((one, other) => other.count - one.count || one.method.localeCompare(other.method));
+function showCalls(states) {
+  const methods = new Map();
+  for (const state of states) {
+    for (const call of state.calls ?? []) {
+      const row = methods.get(call.method) ?? { method: call.method, count: 0, failed: 0, mean: 0, bound: 1 };
+      const [count, failed] = [call.count, call.failed ?? 0].map((number) => (number * 1000) / state.milliseconds);
+      row.mean = (row.mean * row.count + Number(call.mean_microseconds ?? 0) * count) / (row.count + count);
+      row.count += count;
+      row.failed += failed;
+      row.bound = row.bound && call.p99_milliseconds ? Math.max(row.bound, call.p99_milliseconds) : 0;
+      methods.set(call.method, row);
+    }
+  }
+  // A diagnosis waits for all members, so it would look like a slow request of an idle cluster.
+  const rows = [...methods.values()].filter((row) => !row.method.endsWith("Diagnose")).sort((one, other) => other.count - one.count || one.method.localeCompare(other.method));
   const sum = (read) => rows.reduce((total, row) => total + read(row), 0);
   const total = sum((row) => row.count);
   const failed = sum((row) => row.failed);
   const mean = total ? sum((row) => row.mean * row.count) / total : 0;
   // What holds for the slowest kind of call holds for all together. A bound of 0 stands for more than the largest.
   const slowest = rows.find((row) => !row.bound) ?? { bound: Math.max(...rows.map((row) => row.bound)) };
-  figures.rate.set(rate(total / interval), failed ? `${rate(failed / interval)} failed` : "none failed");
+  figures.rate.set(rate(total), failed ? `${rate(failed)} failed` : "none failed");
   figures.latency.set(total ? microseconds(mean) : "–", total ? `99 % within ${bound(slowest)}` : "no requests");
-  charts.rate.add(total / interval);
-  charts.latency.add(mean);
   fill(
     byID("calls").tBodies[0],
     rows.map((row) => [
       row.method,
-      rate(row.count / interval),
-      row.failed ? badge(rate(row.failed / interval), "warn") : "0",
+      rate(row.count),
+      row.failed ? badge(rate(row.failed), "warn") : "0",
       microseconds(row.mean),
       bound(row),
     ]),
@@ -95,37 +142,56 @@ function bound(row) {
 }
 
 export function showMembers() {
-  if (!cluster.figures || cluster.members.length === 0) return;
-  const peers = new Map((cluster.figures.peers ?? []).map((peer) => [peer.ID, peer]));
-  const rows = [...cluster.members]
+  const reports = diagnosis.latest?.members ?? [];
+  // Without a quorum, only the diagnosis names the members.
+  const members = cluster.members.length ? cluster.members : reports.map(({ ID, name, is_learner }) => ({ ID, name, isLearner: is_learner }));
+  const own = cluster.figures ?? reports.find((report) => report.ID === diagnosis.latest.header.member_id)?.state;
+  if (!own || members.length === 0) return;
+  const rows = [...members]
     .sort((one, other) => (one.name ?? "").localeCompare(other.name ?? ""))
-    .map((member) => [
-      [member.name || "not started", member.ID === cluster.own ? " (this one)" : ""],
-      role(member),
-      condition(member, peers.get(member.ID)),
-      addresses(member),
-      element("code", {}, hex(member.ID)),
-    ]);
+    .map((member) => {
+      const report = reports.find((each) => each.ID === member.ID);
+      return [
+        [member.name || "not started", member.ID === own.header.member_id ? " (this one)" : ""],
+        role(member, own.leader),
+        condition(member, report, own, reports.find((each) => each.ID === own.leader)?.state ?? own),
+        work(report?.figures),
+        addresses(member),
+        element("code", {}, hex(member.ID)),
+      ];
+    });
   const body = byID("members").tBodies[0];
   // Links keep the focus if nothing has changed.
   const text = rows.map((row) => row.map((cell) => cell.textContent ?? [cell].flat().map((part) => part.textContent ?? part).join("")).join()).join();
-  if (body.dataset.shown === text) return;
+  if (body.dataset.shown === text || body.contains(document.activeElement)) return;
   body.dataset.shown = text;
   fill(body, rows, "");
 }
 
-function role(member) {
+function role(member, leader) {
   if (member.isLearner) return "Learner";
-  if (!cluster.leader) return "Voter";
-  return member.ID === cluster.leader ? badge("Leader", "accent") : "Follower";
+  if (!leader) return "Voter";
+  return member.ID === leader ? badge("Leader", "accent") : "Follower";
 }
 
-function condition(member, peer) {
-  if (member.ID === cluster.own) return cluster.leader ? badge("Healthy", "good") : badge("No leader", "bad");
-  if (!peer?.connected) return badge("Not reachable", "bad");
-  const lag = Number(peer.lag ?? 0);
+/** @param own, leader the statistics of this member, and of the leader if they are known. */
+function condition(member, report, own, leader) {
+  const seenBy = (state) => state.peers?.find((peer) => peer.ID === member.ID);
+  const isOwn = member.ID === own.header.member_id;
+  if (!isOwn && !seenBy(own)?.connected) return badge("Not reachable", "bad");
+  if (report?.problem) return badge(report.responds ? "Reports nothing" : "Does not respond", "bad");
+  if (!(isOwn ? own : (report?.state ?? leader)).leader) return badge("No leader", "bad");
+  const lag = Number(seenBy(leader)?.lag ?? 0);
   // A busy leader is always a few entries ahead.
-  return lag > 5000 ? badge(`${plural(lag, "entry").replace("entrys", "entries")} behind`, "warn") : badge("Healthy", "good");
+  if (lag > 5000) return badge(`${count(lag)} entries behind`, "warn");
+  const findings = (diagnosis.latest?.findings ?? []).filter((finding) => finding.severity && finding.members?.includes(report?.name));
+  return findings.length ? badge(plural(findings.length, "finding"), "warn") : badge("Healthy", "good");
+}
+
+function work(figures) {
+  if (!figures) return "–";
+  const sync = figures.sync_seconds === undefined ? "" : `, sync ${latency(figures.sync_seconds)}`;
+  return `${rate(figures.requests_per_second ?? 0)} requests/s, CPU ${percent(figures.cpu_cores ?? 0)}, ${size(figures.memory_bytes)}${sync}`;
 }
 
 /** The same console on other members. A member without a console responds with status 404. */
@@ -152,17 +218,8 @@ export function showDetails(now) {
     ]),
     cluster.leads || !cluster.leader ? "There are no leases." : `Only the leader knows. Open the console of ${cluster.name(cluster.leader)}.`,
   );
-  fill(
-    byID("watchers").tBodies[0],
-    (now.watchers ?? []).map((watcher) => [
-      watcher.peer,
-      element("code", {}, showRange(fromBase64(watcher.key), fromBase64(watcher.range_end))),
-      count(watcher.behind),
-    ]),
-    "All watchers of this member are up to date.",
-  );
 }
 
 export function refuseDetails(text) {
-  for (const id of ["leases", "watchers"]) fill(byID(id).tBodies[0], [], text);
+  fill(byID("leases").tBodies[0], [], text);
 }

@@ -99,7 +99,8 @@ function keysCommand(words, names, key, end) {
 
 // MARK: Forms
 
-/** @param {(values: object) => {command: string, path: string, message: object}} describe gets the values of the fields */
+/** @param {(values: object) => {command: string, path: string, message: object}} describe gets the values of the fields. It may return
+ * `send`, which makes several calls, instead of `path` and `message`. */
 function form(title, action, warning, fields, describe) {
   const current = () => describe(Object.fromEntries(Object.values(fields).map((field) => [field.name, field.value])));
   const operation = new Operation({
@@ -110,8 +111,8 @@ function form(title, action, warning, fields, describe) {
     command: () => current().command,
     choice: current,
     warning: () => warning,
-    async run({ path, message }) {
-      await call(path, message);
+    async run({ path, message, send }) {
+      await (send ? send() : call(path, message));
       operation.form.reset();
       openUsers();
       return "Done.";
@@ -125,7 +126,34 @@ const user = () => input("name", { required: true, list: "user-names" });
 const role = () => input("role", { required: true, list: "role-names" });
 const password = () => input("password", { required: true, type: "password", autocomplete: "new-password" });
 
+/** Adds a user with a role of the same name. If a step fails, it takes back those before it. */
+async function addWithAccess(name, password, perm) {
+  const steps = [
+    ["auth/role/add", { name }, ["auth/role/delete", { role: name }]],
+    ["auth/role/grant", { name, perm }],
+    ["auth/user/add", { name, password }, ["auth/user/delete", { name }]],
+    ["auth/user/grant", { user: name, role: name }],
+  ];
+  const undos = [];
+  try {
+    for (const [path, message, undo] of steps) {
+      await call(path, message);
+      if (undo) undos.unshift(undo);
+    }
+  } catch (error) {
+    const isUndone = await Promise.all(undos.map((undo) => call(...undo))).then(() => !error.isTransient, () => false);
+    throw new Error(`${error.message}. ${isUndone ? "Nothing has changed." : `A user or a role ${name} may be left; look at the lists.`}`);
+  }
+}
+
 const operations = [
+  form("Add a user for a prefix", "Add", "The user gets a new role of the same name, with this permission only.",
+    { Name: input("name", { required: true }), Password: password(), Access: select("access", accessNames), Prefix: input("prefix", { required: true }) },
+    ({ name, password, access, prefix }) => {
+      const [shown, range] = [name || "NAME", prefixRange(parse(prefix))];
+      const commands = [moonctl("role add", [shown]), moonctl("role grant-permission --prefix", [shown, accessNames[access], prefix ? parse(prefix) : "PREFIX"]), moonctl("user add", [shown]), moonctl("user grant-role", [shown, shown])];
+      return { command: commands.join(" &&\n"), send: () => addWithAccess(name, password, { permType: access, ...range }) };
+    }),
   form("Add a user", "Add", "The user has no role at first.", { Name: input("name", { required: true }), Password: password() },
     (message) => ({ command: moonctl("user add", [message.name || "NAME"]), path: "auth/user/add", message })),
   form("Add a role", "Add", "The role has no permission at first.", { Name: input("name", { required: true }) },

@@ -1,4 +1,4 @@
-// HTTP requests with AWS's signatures by libcurl, and their XML by expat. Swift cannot call libcurl's variadic functions.
+// HTTP requests by libcurl, also with AWS's signatures or as gRPC, and XML by expat. Swift cannot call libcurl's variadic functions.
 #ifndef MOONRAFT_CCURL_H
 #define MOONRAFT_CCURL_H
 
@@ -15,6 +15,9 @@ void moonraft_curl_free(moonraft_curl *client);
 void moonraft_curl_add_header(moonraft_curl *client, const char *line);
 void moonraft_curl_sign(moonraft_curl *client, const char *scope, const char *key_id, const char *secret);
 void moonraft_curl_trust(moonraft_curl *client, const char *authorities_file);
+void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file, const char *key_file);
+// HTTP/2 without an upgrade, as gRPC needs it.
+void moonraft_curl_use_http2(moonraft_curl *client);
 
 // Its pointers are valid until the next request.
 typedef struct {
@@ -22,6 +25,8 @@ typedef struct {
     long status;
     const char *error;
     const char *etag;
+    // From the headers or the trailers; -1 without one.
+    int grpc_status;
     const void *body;
     size_t count;
 } moonraft_curl_response;

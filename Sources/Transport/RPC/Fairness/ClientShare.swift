@@ -11,6 +11,7 @@ package final class ClientShare: @unchecked Sendable {
     let loop: ServerLoop
     /// The user of its latest call, or else its address.
     var client: Client
+    let address: Client
     /// Time that requests used after a wait. It is charged to the connection's next quantum.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
@@ -19,7 +20,8 @@ package final class ClientShare: @unchecked Sendable {
 
     init(_ loop: ServerLoop, peer: PeerAddress = PeerAddress(nil)) {
         self.loop = loop
-        client = loop.clients.client(at: peer)
+        address = loop.clients.client(at: peer)
+        client = address
     }
 
     /// The flow in which the connection's socket is read and written.

@@ -12,7 +12,8 @@ package final class Client: @unchecked Sendable {
     /// The same for this client on every event loop: a hash of its name. Two clients with one hash would have one share.
     fileprivate let identity: Int
     /// Nil for an address.
-    let user: String?
+    package let user: String?
+    let account: LoadAccount
     /// The roles from which `weight` follows.
     var roles: [String] = []
     var weight = 1.0
@@ -28,6 +29,8 @@ package final class Client: @unchecked Sendable {
         self.name = name
         self.user = user
         identity = name.hashValue
+        account = LoadAccount(
+            user == nil ? .address : .user, Array(name.utf8.drop { $0 != UInt8(ascii: ":") }.dropFirst()))
     }
 }
 

@@ -48,6 +48,14 @@ extension ServerCall {
         return isOpen
     }
 
+    /// Adds to the load of the call's user, address and prefix.
+    func charge(_ load: Load) {
+        let accounts = loop.accounts
+        if client.user != nil { accounts.charge(load, to: client.account) }
+        if let share = connection?.share ?? carriedShare { accounts.charge(load, to: share.address.account) }
+        if let prefixAccount { accounts.charge(load, to: prefixAccount) }
+    }
+
     // MARK: Time
 
     /// Continues a request after a wait: at once, or under overload when its flow has its turn.

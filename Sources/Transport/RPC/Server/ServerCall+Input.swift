@@ -172,7 +172,11 @@ extension ServerCall {
     private func deliver(_ message: UnsafeRawBufferPointer, _ entry: RouteTable.Entry) {
         loop.statistics.messagesReceived[entry.method.rawValue] &+= 1
         loop.statistics.messageBytesIn &+= UInt64(message.count)
-        if let unary = entry.unary { return unary(self, message) }
+        if let unary = entry.unary {
+            requestBytes = message.count
+            return unary(self, message)
+        }
+        charge(Load(requests: 1, bytes: UInt64(message.count)))
         if keepsMessages, message.count > Self.smallResponseBytes, !hold(messageBytes: message.count) {
             return finish(.tooMuchMemory)
         }

@@ -89,6 +89,7 @@ extension ServerCall {
         guard isOpen, entry != nil else { return false }
         loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)
+        charge(Load(bytes: UInt64(size)))
         return true
     }
 

@@ -57,7 +57,13 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var reservation: Reservation?
 
     /// Who pays for the call's time and memory.
-    var client: Client
+    package internal(set) var client: Client
+    /// The account of the prefix of its keys, if it has any.
+    package var prefixAccount: LoadAccount?
+    /// The bytes of a unary request. They are charged at the end, when the user is known.
+    var requestBytes = 0
+    package var steps = CallSteps()
+    package var observer: (any CallObserver)?
     /// Whether the call's own credentials have been checked. Until then it has the client of its connection.
     var isIdentified = false
     package var requestClass = RequestClass.normal
@@ -164,11 +170,15 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     /// Records the duration of the call. Called once: when the response is sent, or when the call ends without one.
     func noteDuration(_ code: RPCCode) {
-        guard entry != nil else { return }
+        guard let entry else { return }
         // The loop's time of the current cycle is close enough and costs no system call.
         let nanoseconds = (loop.now - arrivedAt).nanoseconds
         loop.statistics.durations.observe(
             method, isOK: code == .ok, nanoseconds: UInt64(max(0, nanoseconds)))
+        if entry.unary != nil {
+            charge(Load(requests: 1, bytes: UInt64(requestBytes), nanoseconds: UInt64(max(0, nanoseconds))))
+        }
+        observer.take()?.ended(self, with: code)
     }
 
     /// The stream is gone. Runs once per stream.
@@ -211,9 +221,19 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         if reservation != nil { reservation = nil }
         releaseHeldBytes()
         if bodyPermit != nil { bodyPermit = nil }
+        prefixAccount = nil
+        requestBytes = 0
+        steps = CallSteps()
+        observer = nil
         isIdentified = false
         isLarge = false
         keepsMessages = false
         requestClass = .normal
     }
+}
+
+/// Follows one call until it has its status.
+package protocol CallObserver: AnyObject {
+    /// Called once, on the loop of the call.
+    func ended(_ call: ServerCall, with code: RPCCode)
 }

@@ -48,6 +48,7 @@ package final class ServerLoop: @unchecked Sendable {
     /// The memory of large requests.
     let bodies: FairSemaphore
     let clients: ClientTable
+    package let accounts = LoadAccounts()
     package private(set) lazy var scheduler = Scheduler(self)
     var roomWaiters: [ObjectIdentifier: RoomWaiter] = [:]
     var isRoomCheckScheduled = false

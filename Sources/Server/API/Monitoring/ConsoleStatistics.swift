@@ -7,14 +7,17 @@ import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 
-/// Builds the messages of `Console.Figures`. Confined to the thread of the feed.
+/// Builds the messages of `Console.Figures`. Confined to one thread.
 struct ConsoleStatistics {
     private let node: Node
     private let options: APIOptions
     private let peers: @Sendable () -> [PeerCounters]
     private var before: (time: Instant, durations: CallDurations)?
     /// The latest message.
-    private(set) var latest: [UInt8] = []
+    private(set) var message = Moonraftpb_ConsoleFiguresResponse()
+    var latest: [UInt8] { message.encoded }
+    /// The calls of a shorter time would give erratic rates.
+    private static let minInterval = Duration.seconds(1)
 
     init(node: Node, options: APIOptions, peers: @escaping @Sendable () -> [PeerCounters]) {
         self.node = node
@@ -32,7 +35,10 @@ struct ConsoleStatistics {
             statistics.slowWatchers += UInt64(clamping: loop.slowWatchers)
             statistics.waitingRevisions += UInt64(clamping: loop.pendingEvents)
         }
-        if var durations = loops.first?.rpc.durations {
+        if let before, now - before.time < Self.minInterval {
+            statistics.milliseconds = message.milliseconds
+            statistics.calls = message.calls
+        } else if var durations = loops.first?.rpc.durations {
             for loop in loops.dropFirst() { durations.add(loop.rpc.durations) }
             if let before {
                 statistics.milliseconds = UInt64(max(1, (now - before.time).wholeMilliseconds))
@@ -40,7 +46,7 @@ struct ConsoleStatistics {
             }
             before = (now, durations)
         }
-        latest = statistics.encoded
+        message = statistics
     }
 
     private func addState(_ statistics: inout Moonraftpb_ConsoleFiguresResponse) {

@@ -1,0 +1,120 @@
+import ArgumentParser
+import Foundation
+import Moonraft
+import MoonraftWire
+import SwiftProtobuf
+
+/// `doctor`: what is wrong with a cluster, and what to do about it.
+struct DoctorCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "doctor", abstract: "Checks all members, and says what is wrong and what mends it.",
+        discussion: """
+            It needs an administrator, but no quorum. It exits with 1 if it finds a warning or worse, and with 2 if it \
+            cannot check the cluster.
+
+            EXAMPLES:
+              # What is wrong?
+              moonctl doctor
+              # From cron: silent unless something is critical
+              moonctl doctor --quiet --fail-on critical
+              # One archive for a bug report, without keys, values or secrets
+              moonctl doctor --bundle report.tar.gz
+            """)
+
+    enum Level: String, CaseIterable, ExpressibleByArgument {
+        case info, warning, critical
+
+        var severity: Moonraftpb_Finding.Severity {
+            switch self {
+            case .info: .info
+            case .warning: .warning
+            case .critical: .critical
+            }
+        }
+    }
+
+    /// All that members keep.
+    private static let bundledSeconds: UInt32 = 6 * 3600
+
+    @Option(help: "The lowest severity that makes the command fail.") var failOn = Level.warning
+    @Flag(help: "Print nothing unless the command fails.") var quiet = false
+    @Option(
+        help: ArgumentHelp(
+            "Also write the findings, history, settings and metrics of all members to a .tar.gz file.",
+            valueName: "file"))
+    var bundle: String?
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: DoctorReport.self)
+        let request = Moonraftpb_DiagnoseRequest.with {
+            $0.bundle = bundle != nil
+            $0.historySeconds = bundle == nil ? 0 : Self.bundledSeconds
+        }
+        let diagnosis: Moonraftpb_DiagnoseResponse
+        do throws(CallError) {
+            diagnosis = try await DiagnosisClient(session.options, endpoints: session.endpoints).diagnose(request)
+        } catch {
+            throw CommandError(
+                .badConnection, "the cluster cannot be checked: \(error.clientText)", hint: Self.hint(error))
+        }
+        let fails = diagnosis.findings.contains { $0.severity.rawValue >= failOn.severity.rawValue }
+        if fails || !quiet { try session.print(DoctorReport(diagnosis: diagnosis)) }
+        if let bundle {
+            try await Self.write(diagnosis, to: bundle)
+            if !quiet {
+                session.warn(
+                    "Wrote \(bundle). It has the names of members, users and plugins, and the addresses of clients.")
+            }
+        }
+        if fails { throw CommandError(.error, nil) }
+    }
+
+    private static func hint(_ error: CallError) -> String? {
+        if error.code == .unimplemented { return "The endpoint is etcd, or an older release of Moonraft." }
+        if error.origin == .tls { return CommandError(error, of: .diagnose).hint }
+        guard error.mayLackQuorum else { return "Only an administrator may check the cluster. Name one with --user." }
+        return "Name all members with --endpoints. A member that runs but serves nobody says why on its page /readyz."
+    }
+
+    // MARK: The bundle
+
+    private static func write(_ diagnosis: Moonraftpb_DiagnoseResponse, to path: String) async throws(CommandError) {
+        let scratch = FileManager.default.temporaryDirectory.appending(path: "moonctl-\(UUID().uuidString)")
+        defer { try? FileManager.default.removeItem(at: scratch) }
+        let name = "moonraft-bundle"
+        do {
+            try FileManager.default.createDirectory(
+                at: scratch.appending(path: name), withIntermediateDirectories: true,
+                attributes: [.posixPermissions: 0o700])
+            for (file, text) in try files(of: diagnosis) {
+                try Data(text.utf8).write(to: scratch.appending(path: "\(name)/\(file)"))
+            }
+        } catch {
+            throw CommandError(.error, "cannot write the bundle: \(error)")
+        }
+        // tar takes a name with a colon for a file on another host, unless it begins with a directory.
+        let words = ["tar", "-czf", path.hasPrefix("/") ? path : "./" + path, "-C", scratch.path, name]
+        if let failure = await ChildProcess.run(words.map { Array($0.utf8) }, adding: []) {
+            throw CommandError(.error, "cannot write \(path) with tar: \(failure.reason)")
+        }
+    }
+
+    private static func files(of diagnosis: Moonraftpb_DiagnoseResponse) throws -> [String: String] {
+        var files = ["findings.txt": DoctorReport(diagnosis: diagnosis).text(.plain)]
+        var rest = diagnosis
+        rest.session = ""
+        for (index, member) in diagnosis.members.enumerated() where member.problem.isEmpty {
+            let name = member.name.filter { $0.isASCII && ($0.isLetter || $0.isNumber || "-_".contains($0)) }.prefix(64)
+            let stem = "\(name)-\(String(member.id, radix: 16))"
+            files["\(stem).metrics.txt"] = member.metrics
+            files["\(stem).settings.txt"] = member.settings.sorted(by: <).map { "\($0) = \($1)\n" }.joined()
+            rest.members[index].metrics = ""
+            rest.members[index].settings = [:]
+        }
+        var options = JSONEncodingOptions()
+        options.preserveProtoFieldNames = true
+        files["diagnosis.json"] = try rest.jsonString(options: options) + "\n"
+        return files
+    }
+}

@@ -1,0 +1,77 @@
+import MoonraftWire
+
+/// The findings of a diagnosis, for people and for programs.
+struct DoctorReport: Report {
+    static var formats: Set<OutputFormat> { [.simple, .json, .table] }
+
+    let diagnosis: Moonraftpb_DiagnoseResponse
+
+    func simple(_ output: inout Output, _ style: OutputStyle) { output.text(text(.output)) }
+
+    func text(_ palette: Palette) -> String {
+        var lines: [String] = []
+        for finding in diagnosis.findings {
+            lines.append(finding.headline(palette))
+            let details = [
+                ("Key:", finding.key.isEmpty ? "" : GoText.quote(Array(finding.key))), ("What to do:", finding.advice),
+                ("Command:", finding.command), ("Runbook:", finding.runbook),
+            ]
+            lines +=
+                details.filter { !$0.1.isEmpty }.map { "    \(palette.paint($0, .faint)) \(Columns.line($1))" } + [""]
+        }
+        let count = diagnosis.findings.count
+        let members = diagnosis.members
+        let result =
+            count == 0 ? palette.paint("No findings.", .green) : count == 1 ? "1 finding." : "\(count) findings."
+        lines.append("\(result) Members checked: \(members.count(where: \.problem.isEmpty)) of \(members.count).")
+        if !diagnosis.session.isEmpty {
+            lines.append("Nobody can log in without a quorum, so this report names no keys.")
+        }
+        return lines.map { $0 + "\n" }.joined()
+    }
+
+    func table() -> Table {
+        Table(
+            headings: ["severity", "check", "members", "finding", "command"],
+            rows: diagnosis.findings.map {
+                ["\($0.severity)", $0.check, $0.members.joined(separator: ","), $0.text, $0.command].map(Columns.line)
+            })
+    }
+
+    func json(_ style: OutputStyle) -> JSONValue {
+        var object = JSONObject()
+        object.set("findings", .array(diagnosis.findings.map(\.json)))
+        let members = diagnosis.members.map { member -> JSONValue in
+            var object = JSONObject()
+            object.set("ID", .id(member.id))
+            object.set("name", .string(member.name))
+            object.set("version", .string(member.version))
+            object.set("error", .string(member.problem))
+            return .object(object)
+        }
+        object.set("members", .array(members))
+        return .object(object)
+    }
+}
+
+extension Moonraftpb_Finding {
+    /// One line: how bad, where and what.
+    func headline(_ palette: Palette) -> String {
+        let color: Palette.Color = severity == .critical ? .red : severity == .warning ? .yellow : .blue
+        let place = members.isEmpty ? "" : members.joined(separator: ", ") + ": "
+        return palette.paint("\(severity)".uppercased(), color) + " " + Columns.line(place + text)
+    }
+
+    var json: JSONValue {
+        var object = JSONObject()
+        object.set("check", .string(check))
+        object.set("severity", .string("\(severity)"))
+        object.set("members", .array(members.map { .string($0) }))
+        object.set("text", .string(text))
+        if !key.isEmpty { object.set("key", .bytes(key)) }
+        object.set("advice", .string(advice))
+        object.set("command", .string(command))
+        object.set("runbook", .string(runbook))
+        return .object(object)
+    }
+}

@@ -1,0 +1,30 @@
+import Moonraft
+import MoonraftWire
+import Synchronization
+
+/// Polls the diagnosis of a cluster for `top`.
+final class DiagnosisProbe: Sendable {
+    /// Each poll asks all members.
+    private static let shortestInterval = Duration.seconds(1)
+
+    private let result = Mutex<Result<Moonraftpb_DiagnoseResponse, CallError>?>(nil)
+
+    /// Nil before the first response.
+    var latest: Result<Moonraftpb_DiagnoseResponse, CallError>? { result.withLock { $0 } }
+
+    func follow(_ client: DiagnosisClient, interval: Duration) {
+        Task {
+            while true {
+                do throws(CallError) {
+                    let response = try await client.diagnose(.init())
+                    result.withLock { $0 = .success(response) }
+                } catch {
+                    result.withLock { $0 = .failure(error) }
+                    // Asking again would only fill the member's log with denials.
+                    if error.code == .unimplemented || error.code == .permissionDenied { return }
+                }
+                try? await Task.sleep(for: max(interval, Self.shortestInterval))
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+// Inspection.Diagnose, and its twin for a member without a quorum. SECURITY.md explains what the twin gives away.
+
+import MoonraftDiagnosis
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
+import NIOCore
+
+/// Collects the diagnoses of all members. Confined to one event loop.
+final class DiagnosisService {
+    /// Each one opens a connection to every member.
+    private static let maxRunning = 16
+
+    private let path: RequestPath
+    private let reporter: MemberReporter
+    private let passwords: PasswordThread
+    private let sessions: EmergencySessions
+    private var running = 0
+    private var context: LoopContext { path.context }
+
+    init(_ path: RequestPath, _ reporter: MemberReporter, _ passwords: PasswordThread, _ sessions: EmergencySessions) {
+        self.path = path
+        self.reporter = reporter
+        self.passwords = passwords
+        self.sessions = sessions
+    }
+
+    func diagnose(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        respond(to: request, try decodeMessage(message), session: nil)
+    }
+
+    /// - Parameter session: set if the caller has no ordinary login.
+    private func respond(to request: Request, _ given: Moonraftpb_DiagnoseRequest, session: String?) {
+        guard running < Self.maxRunning else { return request.reject(.tooManyRequests) }
+        running += 1
+        // Without the unknown fields, which could be long.
+        let wanted = Moonraftpb_DiagnoseRequest.with {
+            $0.historySeconds = given.historySeconds
+            $0.bundle = given.bundle
+        }
+        ClusterReport.collect(.with { $0.diagnose = wanted }, context, reporter) { [self] all in
+            running -= 1
+            let learners = context.options.diagnosis.members().filter(\.isLearner).map(\.id)
+            var response = Moonraftpb_DiagnoseResponse(
+                reports: all.members.map { entry in
+                    var report = entry.report.diagnosis
+                    report.member.id = entry.id.rawValue
+                    report.member.name = entry.name
+                    report.member.isLearner = learners.contains(entry.id)
+                    report.member.responds = entry.responds
+                    report.member.problem = entry.report.problem
+                    return report
+                })
+            // Another member knows newer users, so the password may have been changed.
+            let revisions = response.members.compactMap { $0.gauges[MemberRecord.authRevisionGauge] }
+            if session != nil, revisions.contains(where: { $0 > Double(context.node.auth.revision) }) {
+                return request.reject(.usersAreOutdated)
+            }
+            response.header = context.generatedHeader()
+            response.time = secondsSince1970()
+            response.session = session ?? ""
+            if wanted.bundle || session != nil { response.removeKeys() }
+            request.respond(response.encoded)
+        }
+    }
+
+    // MARK: Without a quorum
+
+    func diagnoseInEmergency(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let wanted: Moonraftpb_EmergencyDiagnoseRequest = try decodeMessage(message)
+        var request = request
+        if wanted.session.isEmpty {
+            // The audit has it as a login, without the password.
+            let login = Etcdserverpb_AuthenticateRequest.with { $0.name = wanted.name }
+            request.trail = login.encoded.withUnsafeBytes { path.gate?.trail(request.call, .authenticate, $0) }
+        }
+        lacksQuorum { [self] isEmergency in
+            guard isEmergency else { return request.reject(.hasQuorum) }
+            guard wanted.session.isEmpty else {
+                guard sessions.proof(of: wanted.session).map(isValid) == true else {
+                    return request.reject(.invalidToken)
+                }
+                return respond(to: request, wanted.request, session: wanted.session)
+            }
+            checkPassword(of: wanted, request) { [self] result in
+                switch result {
+                case .success(let proof):
+                    let text =
+                        "\(wanted.name.debugDescription) at \(request.call.peer) has signed in without a quorum, for diagnostics"
+                    context.node.report(.note(.warning, text))
+                    respond(to: request, wanted.request, session: sessions.begin(proof))
+                case .failure(let status):
+                    path.logDenial(request.call, .emergencyDiagnose, AuthName(wanted.name), rule: status.message)
+                    request.reject(status)
+                }
+            }
+        }
+    }
+
+    private func lacksQuorum(_ body: @escaping (Bool) -> Void) {
+        if context.status.serving.level == .nothing { return body(true) }
+        if context.isReadable(serializable: false) { return body(false) }
+        guard context.status.hasLeader else { return body(true) }
+        context.whenReadIndexIsApplied(timeout: context.options.leaderWait) {
+            body($0 != nil && $0 != .tooManyRequests)
+        }
+    }
+
+    private func isValid(_ proof: EmergencySessions.Proof) -> Bool {
+        switch proof {
+        case .user(let caller): return path.access.isAuthEnabled && path.access.user(caller)?.permissions.isRoot == true
+        case .plugins(let generation): return !path.access.isAuthEnabled && path.gate?.generation == generation
+        }
+    }
+
+    /// Checks with the users or the plugins that this member knows. They may be out of date.
+    private func checkPassword(
+        of login: Moonraftpb_EmergencyDiagnoseRequest, _ request: Request,
+        _ done: @escaping (Result<EmergencySessions.Proof, RPCStatus>) -> Void
+    ) {
+        let auth = context.node.auth
+        let name = AuthName(login.name)
+        func asUser(_ name: AuthName) -> Result<EmergencySessions.Proof, RPCStatus> {
+            let proof = EmergencySessions.Proof.user(Caller(user: name, revision: auth.revision))
+            return isValid(proof) ? .success(proof) : .failure(.permissionDenied)
+        }
+        func askPlugins(else status: RPCStatus) {
+            guard let gate = path.gate, gate.checksCredentials else { return done(.failure(status)) }
+            let generation = gate.generation
+            gate.checkPassword(request.call, user: login.name, password: login.password, trail: request.trail) {
+                result in
+                done(
+                    result.flatMap { identity, _ in
+                        if auth.isEnabled { return asUser(AuthName(identity.user)) }
+                        return gate.mayAdminister(identity)
+                            ? .success(.plugins(generation: generation)) : .failure(.permissionDenied)
+                    })
+            }
+        }
+        guard auth.isEnabled else { return askPlugins(else: .authNotEnabled) }
+        passwords.check(login.password, of: name, in: auth, for: request.call) { result in
+            switch result {
+            case .success(true): done(asUser(name))
+            case .success where auth.users[name]?.hasPassword == true: done(.failure(.authenticationFailed))
+            case .success: askPlugins(else: .authenticationFailed)
+            case .failure(let status): done(.failure(status))
+            }
+        }
+    }
+}
+
+extension RPCStatus {
+    fileprivate static let usersAreOutdated = RPCStatus(
+        .unavailable, "moonraft: another member has newer users than this one; ask that member")
+    fileprivate static let hasQuorum = RPCStatus(
+        .failedPrecondition, "moonraft: this member has a quorum; log in as usual")
+}

@@ -1,0 +1,187 @@
+import Foundation
+import MoonraftProgress
+
+// The checks of clients and their requests.
+
+extension Topic {
+    static let clients: [Topic] = [
+        Topic(
+            title: "One client causes the load",
+            checks: [
+                Check(
+                    name: "client-floods", severity: .warning,
+                    advice:
+                        """
+                        Stop or mend that client if the load is not intended. Meanwhile the other clients keep \
+                        their shares.
+                        """,
+                    detector: .member { member in
+                        member.flood.map { [$0.symptom] } ?? []
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftClientFloods", .info, for: "5m",
+                            #"moonraft_check_failing{check="client-floods"} == 1"#,
+                            summary: "One client has multiplied the load of {{ $labels.instance }}.")
+                    ]),
+                Check(
+                    name: "client-slowed", severity: .warning,
+                    advice:
+                        """
+                        The member is overloaded, and delays the clients that use more than their share. Reduce \
+                        their load, or give them a higher weight in [fairness].
+                        """,
+                    command: "moonctl top",
+                    detector: .member { member in
+                        let delays = member.minute.increases("moonraft_client_delay_seconds_total", by: "client").filter
+                        { $0.value >= 5 }
+                        let rejections = member.minute.increases("moonraft_client_rejections_total", by: "client")
+                        return Set(delays.keys).union(rejections.keys).map { client in
+                            let effects = [
+                                delays[client].map { "have waited \(Quantity.period($0)) in all" },
+                                rejections[client].map { "were rejected \(Quantity.whole($0)) times" },
+                            ]
+                            let name = client.replacing(":", with: " ", maxReplacements: 1)
+                            return
+                                "The \(name) is being slowed: its requests \(effects.compactMap { $0 }.listed) in the last minute."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftClientSlowed", .info, for: "15m",
+                            #"moonraft_check_failing{check="client-slowed"} == 1"#,
+                            summary: "{{ $labels.instance }} delays or rejects the requests of a client.")
+                    ]),
+            ]),
+        Topic(
+            title: "A watcher is stuck",
+            checks: [
+                Check(
+                    name: "watcher-stuck", severity: .warning,
+                    advice:
+                        """
+                        Its client does not read its events, or reads too slowly. Restart that client. The next \
+                        compaction may end the watch.
+                        """,
+                    command: "moonctl top",
+                    detector: .member { member in
+                        member.watchers.filter { $0.seconds >= 5 }.map { watcher in
+                            let client =
+                                watcher.user.isEmpty ? watcher.peer : "the user \(watcher.user) at \(watcher.peer)"
+                            let text =
+                                "A watcher of \(client) is stuck: it lacks \(watcher.behind) revisions, and has not gained on them for \(Quantity.period(watcher.seconds))."
+                            return Symptom(text, key: watcher.key)
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftWatcherStuck", .warning, for: "10m",
+                            #"moonraft_check_failing{check="watcher-stuck"} == 1"#,
+                            summary: "A watcher on {{ $labels.instance }} does not catch up.")
+                    ])
+            ]),
+        Topic(
+            title: "Requests are slow or fail",
+            signs: ["etcdGRPCRequestsSlow", "etcdHighNumberOfFailedGRPCRequests", "etcdHighNumberOfFailedProposals"],
+            checks: [
+                Check(
+                    name: "requests-slow", severity: .warning,
+                    advice:
+                        """
+                        The other findings usually name the cause. The slowest requests show where their time \
+                        went.
+                        """,
+                    command: "moonctl top",
+                    detector: .member { member in
+                        guard let calls = member.minute.requestDurations,
+                            calls.count(above: 0.25) >= max(10, calls.count / 100)
+                        else { return [] }
+                        let busiest = member.load.now.busiestClient(by: \.seconds).map {
+                            " The \($0.subject.text) causes \(Quantity.percent($0.share)) of that time."
+                        }
+                        return [
+                            "The slowest 1 % of the requests take \(Quantity.latency(calls.quantile(0.99) ?? 0)) or more.\(busiest ?? "")"
+                        ]
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftRequestsSlow", .warning, for: "10m",
+                            """
+                            histogram_quantile(0.99, sum by (job, instance, type, le)
+                            (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
+                            """,
+                            summary:
+                                """
+                                1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ \
+                                humanizeDuration $value }} or more.
+                                """)
+                    ]),
+                // A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So the alert does not count
+                // these two codes on a member whose plugins have rejected a request.
+                Check(
+                    name: "requests-fail", severity: .warning,
+                    advice: "The runbook says what each code means.",
+                    command: "moonctl top",
+                    detector: .member { member in
+                        let codes = member.minute.increases("grpc_server_handled_total", by: "grpc_code") {
+                            // A client that waits for a lock may give up.
+                            $0["grpc_type"] == "unary" && !["Lock", "Campaign"].contains($0["grpc_method"])
+                        }
+                        let all = codes.values.reduce(0, +)
+                        let faults = ["Unknown", "DeadlineExceeded", "Internal", "Unavailable", "DataLoss"]
+                        return codes.filter { faults.contains($0.key) && $0.value >= max(10, all / 20) }.map {
+                            "\(Quantity.percent($0.value / all)) of the requests of the last minute have failed with \($0.key)."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftRequestsFail", .warning, for: "5m",
+                            """
+                            sum by (job, instance, grpc_service, grpc_method) (
+                            rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
+                            or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
+                            unless on (job, instance) moonraft_plugin_denies_total > 0)) > 0.05 * sum by (job, instance,
+                            grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
+                            """,
+                            summary:
+                                "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls.")
+                    ]),
+                Check(
+                    name: "proposals-fail", severity: .warning,
+                    advice: "Look for elections, or for a slow disk on a majority of the members.",
+                    command: "moonctl top",
+                    detector: .member { member in
+                        let count = member.minute.increase("etcd_server_proposals_failed_total")
+                        return when(
+                            count >= 60,
+                            "\(Quantity.whole(count)) writes were lost to timeouts or elections in the last minute.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftProposalsFail", .warning, for: "5m",
+                            "rate(etcd_server_proposals_failed_total[15m]) > 1",
+                            summary:
+                                """
+                                {{ $labels.instance }} loses {{ printf "%.1f" $value }} writes a second to timeouts \
+                                or elections.
+                                """)
+                    ]),
+            ]),
+    ]
+}
+
+extension Flood {
+    fileprivate var symptom: Symptom {
+        let rates = "\(Quantity.whole(requests)) requests and \(Quantity.size(bytes)) a second"
+        let filter = subject.kind == .user ? "--by" : "--address"
+        return Symptom(
+            "The \(subject.text) floods the member with \(rates). That is \(Quantity.percent(share)) of its load.",
+            key: Data(prefix),
+            command: "moonctl audit \(filter) \(quoted(String(decoding: subject.name, as: UTF8.self))) --since 5m")
+    }
+}
+
+extension LoadTable.Subject {
+    /// `user alice`
+    fileprivate var text: String { "\(kind) \(String(decoding: name, as: UTF8.self))" }
+}

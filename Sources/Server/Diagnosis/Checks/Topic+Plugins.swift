@@ -1,0 +1,340 @@
+import MoonraftProgress
+
+// The checks of plugins and of what they write.
+
+extension Topic {
+    static let plugins: [Topic] = [
+        Topic(
+            title: "Plugins are missing",
+            signs: ["`this member has not loaded the plugins of the cluster`"],
+            checks: [
+                Check(
+                    name: "plugins-missing", severity: .critical,
+                    advice: "The log has the reason. Correct it, or go back to the previous set.",
+                    command: "moonctl plugin rollback",
+                    detector: .member { member in
+                        when(
+                            member.metrics.now.value("moonraft_plugin_set_loaded") == 0,
+                            "The plugins of the cluster are not loaded, so requests are rejected.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginsMissing", .critical, for: "1m",
+                            "moonraft_plugin_set_loaded == 0",
+                            summary:
+                                "{{ $labels.instance }} cannot load the plugins of the cluster and rejects requests.")
+                    ])
+            ]),
+        Topic(
+            title: "A plugin fails",
+            signs: ["`policy could not be evaluated`"],
+            checks: [
+                // A rejection is no error of a hook, so it does not count here.
+                Check(
+                    name: "plugin-fails", severity: .warning,
+                    advice: "Read its errors. If they began with a new set, use `moonctl plugin rollback`.",
+                    command: "moonctl plugin errors",
+                    detector: .member { member in
+                        member.minute.increases("moonraft_plugin_errors_total", by: "plugin").map { plugin, count in
+                            let reasons = member.minute.increases("moonraft_plugin_errors_total", by: "reason") {
+                                $0["plugin"] == plugin
+                            }
+                            let isBudget = reasons["time"] != nil || reasons["instructions"] != nil
+                            return
+                                "The plugin \(plugin) has failed \(Quantity.whole(count)) times in the last minute\(isBudget ? ", and is too slow for its budget" : "")."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginFails", .warning, for: "5m",
+                            "sum by (job, instance, plugin, hook) (rate(moonraft_plugin_errors_total[5m])) > 0",
+                            summary:
+                                "The hook {{ $labels.hook }} of {{ $labels.plugin }} fails on {{ $labels.instance }}.")
+                    ]),
+                Check(
+                    name: "plugin-unhealthy", severity: .warning,
+                    advice: #"The line "plugin is not healthy" in the log has the reason."#,
+                    command: "moonctl plugin status",
+                    detector: .member { member in
+                        member.series("moonraft_plugin_healthy", equal: 0).map {
+                            "The plugin \($0["plugin"] ?? "") reports a problem."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginUnhealthy", .warning, for: "5m",
+                            "moonraft_plugin_healthy == 0",
+                            summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem.")
+                    ]),
+            ]),
+        Topic(
+            title: "A plugin is slow",
+            checks: [
+                Check(
+                    name: "plugin-slow", severity: .warning,
+                    advice:
+                        """
+                        Every request of the same event loop waits meanwhile. Bind the plugin to fewer keys, or \
+                        go back to the previous set.
+                        """,
+                    command: "moonctl plugin rollback",
+                    detector: .member { member in
+                        let name = "moonraft_plugin_duration_seconds"
+                        let slow = member.recentWindows.flatMap { window in
+                            let hooks = window.histograms(name, by: "plugin") {
+                                ["authz", "admit_mutate", "admit_validate"].contains($0["hook"])
+                            }
+                            // A procedure may take long, unless it keeps an event loop busy.
+                            let procedures = window.histograms(name, by: "plugin") { $0["hook"] == "procedure" }
+                            // The mean would also count the times when the whole process had to wait.
+                            return Array(
+                                hooks.filter {
+                                    $1.count(above: 0.0005) >= max(10, $1.count / 4)
+                                        || $1.count(above: 0.005) >= max(20, $1.count / 100)
+                                })
+                                + [hooks, procedures].joined().filter { $1.sum > 0.3 * max(10, window.seconds) }
+                        }
+                        return Dictionary(slow) { first, _ in first }.map {
+                            "The plugin \($0.key) is slow: a call of its hooks takes \(Quantity.latency($0.value.mean)) on average."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginSlow", .warning, for: "10m",
+                            #"moonraft_check_failing{check="plugin-slow"} == 1"#,
+                            summary: "A plugin on {{ $labels.instance }} delays requests.")
+                    ])
+            ]),
+        Topic(
+            title: "A plugin has missed keys",
+            checks: [
+                Check(
+                    name: "plugin-missed-keys", severity: .warning,
+                    advice: "Find the cause with `moonctl plugin errors`. Then run the repair job of the plugin.",
+                    command: "moonctl plugin run PLUGIN/JOB",
+                    detector: .anyMember { member in
+                        member.metrics.now["moonraft_plugin_missed_ends"].filter { $0.value > 0 }.map {
+                            "Keys have ended without the writes of the plugin \($0.key["plugin"] ?? "")."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginMissedKeys", .warning,
+                            "max without (instance) (moonraft_plugin_missed_ends) > 0",
+                            summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}.")
+                    ])
+            ]),
+        Topic(
+            title: "Members have different plugins",
+            checks: [
+                Check(
+                    name: "plugins-differ", severity: .warning,
+                    advice:
+                        """
+                        The same request may pass on one member and fail on another. Correct the files, or use \
+                        one set for all members.
+                        """,
+                    command: "moonctl plugin status",
+                    detector: .anyMember { member in
+                        member.metrics.now["moonraft_plugin_differences"].filter { $0.value > 0 }.map {
+                            "The plugins differ from those of \(member.name(of: $0.key["member"] ?? ""))."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginsDiffer", .warning, for: "15m",
+                            "max without (member) (moonraft_plugin_differences) > 0",
+                            summary: "{{ $labels.instance }} has other plugins than another member.")
+                    ])
+            ]),
+        Topic(
+            title: "Audit records cannot be written",
+            signs: ["`the audit record cannot be written`"],
+            checks: [
+                Check(
+                    name: "audit-fails", severity: .critical,
+                    advice:
+                        "Free or repair the disk of DATA/sinks. Send the clients to the other members meanwhile.",
+                    detector: .member { member in
+                        let isFailing =
+                            member["moonraft_plugin_audit_failing"] == 1
+                            || member.minute.increase("moonraft_plugin_audit_refusals_total") > 0
+                        return when(isFailing, "Requests are rejected, because their audit records cannot be written.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftAuditFails", .critical, for: "1m",
+                            "moonraft_plugin_audit_failing == 1 or rate(moonraft_plugin_audit_refusals_total[5m]) > 0",
+                            summary:
+                                "{{ $labels.instance }} rejects requests because it cannot write their audit records.")
+                    ]),
+                Check(
+                    name: "plugin-thread-stalled", severity: .critical,
+                    advice: "Look at the disk of DATA/sinks. A restart would lose the records that wait.",
+                    detector: .member { member in
+                        let seconds = member["moonraft_plugin_thread_stall_seconds"]
+                        return when(
+                            seconds > 0,
+                            "Audit records and change feeds have waited for a disk for \(Quantity.period(seconds)).")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginThreadStalled", .critical, for: "1m",
+                            "moonraft_plugin_thread_stall_seconds > 0",
+                            summary:
+                                "Audit records and change feeds on {{ $labels.instance }} wait for a stalled disk.")
+                    ]),
+            ]),
+        Topic(
+            title: "The audit has a gap",
+            checks: [
+                Check(
+                    name: "audit-gap", severity: .critical,
+                    advice:
+                        """
+                        The records cannot be restored, so note the time for your auditors. Then look at the \
+                        disk of DATA/sinks.
+                        """,
+                    detector: .member { member in
+                        let count =
+                            member.hour.increase("moonraft_plugin_audit_gaps_total")
+                            + member.hour.increase("moonraft_plugin_audit_dropped_total")
+                        return when(count > 0, "\(Quantity.whole(count)) audit records were lost in the last hour.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftAuditGap", .critical,
+                            """
+                            increase(moonraft_plugin_audit_gaps_total[1h]) +
+                            increase(moonraft_plugin_audit_dropped_total[1h]) > 0
+                            """,
+                            summary: #"{{ $labels.instance }} has lost {{ printf "%.0f" $value }} audit records."#)
+                    ]),
+                Check(
+                    name: "sink-fails", severity: .warning,
+                    advice: #"The line "audit sink failed" in the log has the error."#,
+                    detector: .member { member in
+                        member.hour.increases("moonraft_plugin_sink_errors_total", by: "plugin").map {
+                            "The plugin \($0.key) could not write some of its lines in the last hour."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftSinkFails", .warning,
+                            "increase(moonraft_plugin_sink_errors_total[1h]) > 0",
+                            summary:
+                                """
+                                The plugin {{ $labels.plugin }} on {{ $labels.instance }} could not write some of \
+                                its lines.
+                                """)
+                    ]),
+            ]),
+        Topic(
+            title: "A change feed is behind",
+            checks: [
+                Check(
+                    name: "feed-behind", severity: .warning,
+                    advice: "Mend the cause before the next compaction. The page /readyz?verbose names it.",
+                    command: "moonctl plugin errors",
+                    detector: .member { member in
+                        member.metrics.now["moonraft_plugin_event_lag_seconds"].filter { $0.value > 60 }.map {
+                            "The change feed \($0.key["plugin"] ?? "") has been behind for \(Quantity.period($0.value))."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftFeedBehind", .warning,
+                            "moonraft_plugin_event_lag_seconds > 300",
+                            summary:
+                                """
+                                The change feed {{ $labels.plugin }} on {{ $labels.instance }} has been behind for 5 \
+                                minutes.
+                                """)
+                    ]),
+                Check(
+                    name: "feed-incomplete", severity: .warning,
+                    advice: "Programs that read the feed must read the keys again.",
+                    command: "moonctl plugin errors",
+                    detector: .member { member in
+                        let names = ["moonraft_plugin_event_gaps_total", "moonraft_plugin_event_skipped_total"]
+                        return Set(names.flatMap { member.hour.increases($0, by: "plugin").keys }).map {
+                            "The change feed \($0) has left out changes in the last hour."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftFeedIncomplete", .warning,
+                            """
+                            increase(moonraft_plugin_event_gaps_total[1h]) +
+                            increase(moonraft_plugin_event_skipped_total[1h]) > 0
+                            """,
+                            summary:
+                                "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has left out changes.")
+                    ]),
+            ]),
+        Topic(
+            title: "A webhook or syslog server gets nothing",
+            checks: [
+                Check(
+                    name: "receiver-away", severity: .warning,
+                    advice:
+                        """
+                        The line "sink cannot deliver" in the log has the reason. The member tries again by \
+                        itself.
+                        """,
+                    detector: .member { member in
+                        member.series("moonraft_plugin_sink_up", equal: 0).map {
+                            "The sink \($0["sink"] ?? "") of the plugin \($0["plugin"] ?? "") cannot deliver."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftReceiverAway", .warning, for: "5m",
+                            "moonraft_plugin_sink_up == 0",
+                            summary:
+                                """
+                                The sink {{ $labels.sink }} of {{ $labels.plugin }} on {{ $labels.instance }} cannot \
+                                deliver.
+                                """)
+                    ]),
+                Check(
+                    name: "dead-letters", severity: .warning,
+                    advice: "They are in DATA/sinks/dead-letters. Send them yourself if they matter.",
+                    detector: .member { member in
+                        member.hour.increases("moonraft_plugin_sink_dead_letters_total", by: "plugin").map {
+                            "\(Quantity.whole($0.value)) lines of the plugin \($0.key) were given up in the last hour."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDeadLetters", .warning,
+                            "increase(moonraft_plugin_sink_dead_letters_total[1h]) > 0",
+                            summary:
+                                """
+                                {{ printf "%.0f" $value }} lines of {{ $labels.plugin }} on {{ $labels.instance }} \
+                                were given up.
+                                """)
+                    ]),
+            ]),
+        Topic(
+            title: "Traces are lost",
+            checks: [
+                Check(
+                    name: "traces-lost", severity: .info,
+                    advice:
+                        #"Look for "traces cannot be exported" in the log. Without that line, sample fewer requests."#,
+                    detector: .member { member in
+                        let count = member.minute.increase("moonraft_tracing_spans_dropped_total")
+                        return when(
+                            count > 0,
+                            "\(Quantity.whole(count)) spans have not reached the collector in the last minute.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftTracesLost", .info, for: "15m",
+                            "rate(moonraft_tracing_spans_dropped_total[5m]) > 0",
+                            summary: "{{ $labels.instance }} drops spans.")
+                    ])
+            ]),
+    ]
+}

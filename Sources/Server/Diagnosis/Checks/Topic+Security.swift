@@ -1,0 +1,117 @@
+import MoonraftProgress
+
+// The checks of certificates and ports.
+
+extension Topic {
+    static let security: [Topic] = [
+        Topic(
+            title: "A certificate expires",
+            checks: [
+                Check(
+                    name: "certificate-expires", severity: .warning,
+                    advice:
+                        """
+                        Replace the file; no restart is needed. Once it has expired, clients or members cannot \
+                        connect.
+                        """,
+                    detector: .member { member in
+                        member.certificates.flatMap { each in
+                            // Revocation lists are often made every week, and an old one still applies.
+                            each.isRevocationList
+                                ? when(each.secondsLeft < 0, "\(each.subject) is overdue.")
+                                : when(
+                                    (1..<14 * 86_400).contains(each.secondsLeft),
+                                    "\(each.subject) expires in \(Quantity.period(each.secondsLeft)).")
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftCertificateExpires", .warning, for: "1m",
+                            "moonraft_tls_certificate_expiry_seconds - time() < 14 * 86400",
+                            summary:
+                                """
+                                The certificate {{ $labels.name }} ({{ $labels.file }}) on {{ $labels.instance }} \
+                                expires in {{ humanizeDuration $value }}.
+                                """)
+                    ]),
+                Check(
+                    name: "certificate-expired", severity: .critical,
+                    advice: "Replace the file now; no restart is needed. New connections fail, and open ones stay.",
+                    detector: .member { member in
+                        member.certificates.filter { $0.secondsLeft < 1 && !$0.isRevocationList }.map {
+                            "\($0.subject) expired \(Quantity.period(-$0.secondsLeft)) ago."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftCertificateExpired", .critical, for: "1m",
+                            #"moonraft_check_failing{check="certificate-expired"} == 1"#,
+                            summary: "A certificate on {{ $labels.instance }} has expired.")
+                    ]),
+                Check(
+                    name: "certificates-broken", severity: .warning,
+                    advice:
+                        """
+                        The line "certificates not replaced" in the log names the file. Often the key is still \
+                        the old one.
+                        """,
+                    detector: .member { member in
+                        member.series("moonraft_tls_files_broken", equal: 1).map {
+                            "The new \($0["use"] ?? "") certificate files cannot be used, so the old ones stay."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftCertificatesBroken", .warning, for: "5m",
+                            "moonraft_tls_files_broken == 1",
+                            summary:
+                                "{{ $labels.instance }} cannot use its new certificate files and keeps the old ones.")
+                    ]),
+            ]),
+        Topic(
+            title: "A port is open to everybody",
+            checks: [
+                Check(
+                    name: "open-client-port", severity: .warning,
+                    advice: "Add the user root and enable authentication, or require client certificates.",
+                    command: "moonctl user add root && moonctl user grant-role root root && moonctl auth enable",
+                    detector: .member { member in
+                        member.facts.openClientURLs.map {
+                            "Anybody who reaches \($0) can read and change all keys, without authentication."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftOpenClientPort", .warning, for: "1h",
+                            #"moonraft_check_failing{check="open-client-port"} == 1"#,
+                            summary: "{{ $labels.instance }} serves other machines without authentication.")
+                    ]),
+                Check(
+                    name: "open-peer-port", severity: .warning,
+                    advice:
+                        "Use https:// peer URLs with --peer-client-cert-auth, or let only members reach the port.",
+                    detector: .member { member in
+                        member.facts.openPeerURLs.map {
+                            "Anybody who reaches \($0) can act as a member, without authentication."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftOpenPeerPort", .info, for: "1h",
+                            #"moonraft_check_failing{check="open-peer-port"} == 1"#,
+                            summary: "{{ $labels.instance }} accepts members without a certificate.")
+                    ]),
+            ]),
+    ]
+}
+
+extension MemberRecord {
+    /// The certificates and the revocation lists in use.
+    fileprivate var certificates: [(subject: String, secondsLeft: Double, isRevocationList: Bool)] {
+        metrics.now["moonraft_tls_certificate_expiry_seconds"].map { labels, expiry in
+            let isList = labels["file"] == "crl-file"
+            let name = isList ? "The revocation list" : "The certificate \"\(labels["name"] ?? "")\""
+            return ("\(name) in \(labels["use"] ?? "")-tls.\(labels["file"] ?? "")", expiry - Double(time), isList)
+        }
+    }
+}

@@ -1,0 +1,361 @@
+import MoonraftProgress
+import MoonraftWire
+
+// The checks of the disk, the database and the backups.
+
+extension Topic {
+    static let storage: [Topic] = [
+        Topic(
+            title: "The disk is slow",
+            signs: ["etcdHighFsyncDurations", "etcdHighCommitDurations"],
+            checks: [
+                Check(
+                    name: "disk-slow", severity: .warning,
+                    advice:
+                        """
+                        Find the program that shares the disk, or give the volume more IOPS. If this member \
+                        leads, move the leadership meanwhile.
+                        """,
+                    command: "moonctl move-leader MEMBER_ID",
+                    detector: .member { member in
+                        // A few slow syncs happen on any disk.
+                        let syncs = member.recentWindows.compactMap {
+                            $0.histogram("etcd_disk_wal_fsync_duration_seconds")
+                        }
+                        return syncs.filter { $0.count >= 3 && $0.sum >= 1 && $0.mean > 0.025 }.prefix(1).map {
+                            "The disk is slow: a sync of the log takes \(Quantity.latency($0.mean)) on average. A healthy disk needs less than 10 ms."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftLogDiskSlow", .warning, for: "10m",
+                            """
+                            histogram_quantile(0.99, sum by (job, instance, le)
+                            (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+                            """,
+                            summary:
+                                """
+                                1 % of the syncs of {{ $labels.instance }}'s log take {{ humanizeDuration $value }} \
+                                or more.
+                                """)
+                    ]),
+                Check(
+                    name: "commits-slow", severity: .warning,
+                    advice: "Find the program that shares the disk, or give the volume more throughput.",
+                    detector: .member { member in
+                        let commits = member.minute.histogram("etcd_disk_backend_commit_duration_seconds")
+                        let count = commits?.count(above: 1) ?? 0
+                        return when(
+                            count >= 3,
+                            "The disk is slow: \(count) commits of the database took more than a second in the last minute."
+                        )
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDatabaseDiskSlow", .warning, for: "10m",
+                            """
+                            histogram_quantile(0.99, sum by (job, instance, le)
+                            (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
+                            """,
+                            summary:
+                                """
+                                1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration \
+                                $value }} or more.
+                                """)
+                    ]),
+            ]),
+        Topic(
+            title: "The disk is filling up",
+            checks: [
+                Check(
+                    name: "disk-filling", severity: .warning,
+                    advice:
+                        """
+                        A member stops when its disk is full. Free space or enlarge the volume. Audit files, \
+                        backups and old databases may be on it.
+                        """,
+                    command: "moonctl usage",
+                    detector: .member { member in
+                        guard let free = member.metrics.now.value("moonraft_disk_free_bytes") else { return [] }
+                        let left = "The disk of the data directory has \(Quantity.size(free)) left."
+                        // Other programs write in bursts, so a large disk counts only once most of it is used.
+                        let size = member["moonraft_disk_size_bytes"]
+                        if free < max(size / 5, 4e9),
+                            let forecast = member.figures.forecast(now: member.current, room: \.diskFreeBytes)
+                        {
+                            return ["\(left) \(forecast.text)"]
+                        }
+                        return when(free < 256e6 || free < min(size / 20, 4e9), Symptom(left))
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDiskFilling", .warning, for: "10m",
+                            #"moonraft_check_failing{check="disk-filling"} == 1"#,
+                            summary: "The disk of {{ $labels.instance }} is nearly full, or will be soon.")
+                    ])
+            ]),
+        Topic(
+            title: "The database is full",
+            signs: [
+                "`alarm:NOSPACE`", "`etcdserver: mvcc: database space exceeded`", "etcdDatabaseQuotaLowSpace",
+                "etcdExcessiveDatabaseGrowth",
+            ],
+            checks: [
+                Check(
+                    name: "database-full", severity: .critical,
+                    advice:
+                        """
+                        See what fills it with `moonctl usage`. Delete keys or compact the history, then disarm \
+                        the alarm.
+                        """,
+                    detector: .anyMember { member in
+                        let text = "The database is full. The alarm NOSPACE rejects all writes that add data."
+                        return when(
+                            member.isSet("moonraft_alarms", "type", "NOSPACE"),
+                            Symptom(text, command: member.compaction(keeping: 0) + "; moonctl alarm disarm"))
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftNoSpace", .critical,
+                            #"moonraft_alarms{type="NOSPACE"} == 1"#,
+                            summary: "The alarm NOSPACE stands: nothing can be written but deletes.")
+                    ]),
+                Check(
+                    name: "database-filling", severity: .warning,
+                    advice: "See what fills it. Then compact the history, delete keys, or raise storage.quota.",
+                    command: "moonctl usage",
+                    detector: .anyMember { member in
+                        let used = member["etcd_mvcc_db_total_size_in_use_in_bytes"]
+                        let quota = member["etcd_server_quota_backend_bytes"]
+                        guard quota > 0, !member.isSet("moonraft_alarms", "type", "NOSPACE") else { return [] }
+                        let share =
+                            "The database uses \(Quantity.percent(used / quota)) of its quota of \(Quantity.size(quota))."
+                        guard
+                            let forecast = member.figures.forecast(
+                                now: member.current, room: { Float(quota) - $0.databaseBytes })
+                        else {
+                            return when(used > 0.8 * quota, Symptom(share))
+                        }
+                        return ["\(share) \(forecast.text)"]
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftQuotaNearlyUsed", .warning, for: "1m",
+                            "etcd_mvcc_db_total_size_in_use_in_bytes > 0.9 * etcd_server_quota_backend_bytes",
+                            summary: "{{ $labels.instance }} has used more than 90 % of its quota."),
+                        Alert(
+                            "MoonraftQuotaSoonUsed", .warning, for: "10m",
+                            """
+                            predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) >
+                            etcd_server_quota_backend_bytes
+                            """,
+                            summary: "{{ $labels.instance }} will have used its quota in four hours."),
+                    ]),
+            ]),
+        Topic(
+            title: "The history is never compacted",
+            checks: [
+                Check(
+                    name: "never-compacted", severity: .warning,
+                    advice: "Start the members with --auto-compaction-retention=1h, or compact now.",
+                    detector: .anyMember { member in
+                        let compacted = member["etcd_debugging_mvcc_compact_revision"]
+                        let keys = member["etcd_debugging_mvcc_keys_total"]
+                        let kept = member["etcd_debugging_mvcc_current_revision"] - max(0, compacted)
+                        // Kubernetes compacts by itself, every five minutes.
+                        let isCompacted =
+                            compacted > 0
+                            && (member.uptime < 3600
+                                || member.hour.increase("etcd_debugging_mvcc_compact_revision") > 0)
+                        let text =
+                            "Nobody compacts the history. It has \(Quantity.whole(kept)) revisions of \(Quantity.whole(keys)) keys, and grows until the database is full."
+                        return when(
+                            kept - keys >= 20_000 && !isCompacted && !member.facts.compactsAutomatically,
+                            Symptom(text, command: member.compaction(keeping: 10_000)))
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftNeverCompacted", .warning, for: "2h",
+                            #"moonraft_check_failing{check="never-compacted"} == 1"#,
+                            summary: "Nobody compacts the history of {{ $labels.instance }}.")
+                    ])
+            ]),
+        Topic(
+            title: "The file is larger than its content",
+            signs: ["etcdDatabaseHighFragmentationRatio", "a large `data.mdb`"],
+            checks: [
+                Check(
+                    name: "file-fragmented", severity: .info,
+                    advice: "The database reuses this space. Defragment only if you need it for something else.",
+                    command: "moonctl defrag --cluster --command-timeout=30m",
+                    detector: .member { member in
+                        let (file, used) = (
+                            member["etcd_mvcc_db_total_size_in_bytes"],
+                            member["etcd_mvcc_db_total_size_in_use_in_bytes"]
+                        )
+                        return when(
+                            file > 2 * used && file > 512e6,
+                            "The database file has \(Quantity.size(file)), of which only \(Quantity.size(used)) are in use."
+                        )
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftFileLargerThanContent", .info, for: "1h",
+                            """
+                            etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes and
+                            etcd_mvcc_db_total_size_in_bytes > 512e6
+                            """,
+                            summary: "More than half of {{ $labels.instance }}'s database file is free space.")
+                    ])
+            ]),
+        Topic(
+            title: "A member differs",
+            signs: ["`alarm:CORRUPT`"],
+            checks: [
+                Check(
+                    name: "members-differ", severity: .critical,
+                    advice: "Do not delete any data directory. The runbook says how to choose the good copy.",
+                    command: "moonctl alarm list",
+                    detector: .anyMember { member in
+                        when(
+                            member.isSet("moonraft_alarms", "type", "CORRUPT"),
+                            "The alarm CORRUPT is active: members hold different data.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftCorrupt", .critical,
+                            #"moonraft_alarms{type="CORRUPT"} == 1"#,
+                            summary: "The alarm CORRUPT stands: members hold different data.")
+                    ])
+            ]),
+        Topic(
+            title: "A database is damaged",
+            signs: ["`DATA_LOSS`", "`this member is repairing its database`"],
+            checks: [
+                Check(
+                    name: "database-damaged", severity: .critical,
+                    advice:
+                        """
+                        A member of a cluster repairs itself if it has room for a second database. A single \
+                        member needs you.
+                        """,
+                    detector: .member { member in
+                        when(
+                            member["moonraft_database_damaged"] == 1,
+                            "The database is damaged and has not been repaired yet.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDatabaseDamaged", .critical, for: "5m",
+                            "moonraft_database_damaged == 1",
+                            summary: "The database of {{ $labels.instance }} is damaged and has not been repaired.")
+                    ]),
+                Check(
+                    name: "database-repaired", severity: .info,
+                    advice: "Check the disk, and replace it if this happens again.",
+                    detector: .member { member in
+                        when(
+                            member.hour.increase("moonraft_database_repairs_total") > 0,
+                            "A damaged database was replaced in the last hour.")
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDatabaseRepaired", .info,
+                            "increase(moonraft_database_repairs_total[1h]) > 0",
+                            summary: "{{ $labels.instance }} has replaced a damaged database; check its disk.")
+                    ]),
+            ]),
+        Topic(
+            title: "Backups are missing",
+            checks: [
+                Check(
+                    name: "backups-fail", severity: .critical,
+                    advice:
+                        """
+                        Mend the folder or the bucket; the member tries again by itself. Make a backup by hand \
+                        meanwhile.
+                        """,
+                    command: "moonctl snapshot save now.db",
+                    detector: .member { member in
+                        guard member["moonraft_backup_failing"] == 1 else { return [] }
+                        let reason = member.marks.all.last { $0.text.hasPrefix(MarkLog.backupFailure) }?.text.dropFirst(
+                            MarkLog.backupFailure.count)
+                        return ["The backups fail: \(reason ?? "the log says why")."]
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftBackupsFail", .warning,
+                            "increase(moonraft_backup_failures_total[30m]) > 2",
+                            summary: "{{ $labels.instance }} cannot make backups.")
+                    ]),
+                // One member makes the backups of a cluster, so the newest one counts.
+                Check(
+                    name: "backups-old", severity: .critical,
+                    advice:
+                        """
+                        Look for "backup failed" in the logs. No backup is made without a leader. Make one by \
+                        hand meanwhile.
+                        """,
+                    command: "moonctl snapshot save now.db",
+                    detector: .cluster { members in
+                        let point = members.lateBackup(
+                            "The newest restorable point", .restorable, limit: members.maximum(.maxAge))
+                        let base = members.lateBackup(
+                            "The newest base backup", .lastSuccess,
+                            limit: members.maximum(.interval).map { 2 * $0 + 600 })
+                        return point.isEmpty ? base : point
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftBackupsMissing", .critical, for: "10m",
+                            """
+                            time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
+                            without (instance) (moonraft_backup_interval_seconds)
+                            """,
+                            summary: "The newest backup was made {{ $value | humanizeDuration }} ago."),
+                        Alert(
+                            "MoonraftArchiveLate", .critical, for: "5m",
+                            """
+                            time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds) > max without
+                            (instance) (moonraft_backup_max_age_seconds)
+                            """,
+                            summary: "The newest restorable point is {{ $value | humanizeDuration }} old."),
+                    ]),
+            ]),
+    ]
+}
+
+/// The metrics that each member reports for the check `backups-old`.
+enum BackupGauge: String, CaseIterable {
+    case restorable = "moonraft_backup_restorable_timestamp_seconds"
+    case maxAge = "moonraft_backup_max_age_seconds"
+    case lastSuccess = "moonraft_backup_last_success_timestamp_seconds"
+    case interval = "moonraft_backup_interval_seconds"
+}
+
+extension [Moonraftpb_MemberDiagnosis] {
+    fileprivate func maximum(_ gauge: BackupGauge) -> Double? { compactMap { $0.gauges[gauge.rawValue] }.max() }
+
+    /// - Parameter limit: the highest age in seconds; nil if no member makes backups.
+    fileprivate func lateBackup(_ subject: String, _ time: BackupGauge, limit: Double?) -> [Symptom] {
+        guard let limit, let newest = maximum(time) else { return [] }
+        guard newest > 0 else {
+            return when(contains { $0.uptimeSeconds > limit }, Symptom("The archive has no backup.", members: []))
+        }
+        let age = Double(map(\.figures.time).max() ?? 0) - newest
+        return when(age > limit, Symptom("\(subject) is \(Quantity.period(age)) old.", members: []))
+    }
+}
+
+extension MemberRecord {
+    /// The command that removes the history, except for the newest revisions.
+    fileprivate func compaction(keeping revisions: Double) -> String {
+        "moonctl compaction --physical \(Quantity.whole(self["etcd_debugging_mvcc_current_revision"] - revisions))"
+    }
+}
+
+extension FigureHistory.Forecast {
+    fileprivate var text: String {
+        "At \(Quantity.size(bytesPerSecond * 60)) a minute, it will be full in \(Quantity.period(seconds))."
+    }
+}

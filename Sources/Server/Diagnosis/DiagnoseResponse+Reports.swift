@@ -1,0 +1,103 @@
+import Foundation
+import MoonraftWire
+
+// Makes one diagnosis from the reports of all members. The numbers come from other members, so none of them may trap.
+
+extension Moonraftpb_DiagnoseResponse {
+    /// Members learn of an event at slightly different times.
+    private static let sameMarkSeconds: UInt64 = 10
+    private static let checks = Topic.all.flatMap(\.checks)
+
+    /// - Parameter reports: one for each member, with its name, and with its problem if it has sent none.
+    package init(reports unsorted: [Moonraftpb_DiagnosisReport]) {
+        self.init()
+        let reports = unsorted.sorted { $0.member.name < $1.member.name }
+        members = reports.map(\.member)
+        findings = Self.findings(reports)
+        observations.now = Self.load(reports, \.now)
+        observations.hour = Self.load(reports, \.hour)
+        let watchers = reports.flatMap { report in
+            report.observations.watchers.map { watcher in
+                var watcher = watcher
+                watcher.member = report.member.name
+                return watcher
+            }
+        }
+        observations.watchers = Array(watchers.sorted { $0.behind > $1.behind }.prefix(MemberRecord.maxWatchers))
+        observations.marks = Self.marks(reports)
+    }
+
+    /// Removes the names of keys and prefixes. A response never has values.
+    package mutating func removeKeys() {
+        for index in findings.indices { findings[index].key = Data() }
+        for index in observations.watchers.indices {
+            observations.watchers[index].key = Data()
+            observations.watchers[index].rangeEnd = Data()
+        }
+        for period in [\Moonraftpb_Observations.now, \.hour] {
+            observations[keyPath: period].rows.removeAll { $0.kind == .prefix }
+            for index in observations[keyPath: period].slowest.indices {
+                observations[keyPath: period].slowest[index].key = Data()
+            }
+        }
+    }
+
+    private static func findings(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Finding] {
+        var all = Topic.findings { detector in
+            if case .cluster(let detect) = detector { detect(reports.map(\.member)) } else { [] }
+        }
+        /// The member whose findings count for a check that all members share.
+        var witnesses: [String: String] = [:]
+        for report in reports {
+            for var finding in report.findings {
+                if finding.members.isEmpty { finding.members = [report.member.name] }
+                if case .anyMember? = checks.first(where: { $0.name == finding.check })?.detector {
+                    witnesses[finding.check] = witnesses[finding.check] ?? report.member.name
+                    if witnesses[finding.check] != report.member.name { continue }
+                    finding.members = []
+                }
+                if let same = all.firstIndex(where: {
+                    ($0.check, $0.text, $0.key) == (finding.check, finding.text, finding.key)
+                }) {
+                    all[same].members += finding.members.filter { !all[same].members.contains($0) }
+                } else {
+                    all.append(finding)
+                }
+            }
+        }
+        func rank(_ finding: Moonraftpb_Finding) -> (Int, Int) {
+            (-finding.severity.rawValue, checks.firstIndex { $0.name == finding.check } ?? checks.count)
+        }
+        return all.sorted { rank($0) < rank($1) }
+    }
+
+    private static func load(
+        _ reports: [Moonraftpb_DiagnosisReport], _ period: KeyPath<Moonraftpb_Observations, Moonraftpb_Load>
+    ) -> Moonraftpb_Load {
+        var sum = LoadTable()
+        for report in reports {
+            var table = LoadTable(report.observations[keyPath: period])
+            for index in table.slowest.indices { table.slowest[index].member = report.member.name }
+            sum.add(table)
+        }
+        sum.seconds = 1
+        return sum.message(limit: MemberRecord.reportedRows)
+    }
+
+    private static func marks(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Mark] {
+        let each = reports.flatMap { report in report.observations.marks.map { (mark: $0, member: report.member.name) }
+        }
+        var marks: [Moonraftpb_Mark] = []
+        var latest: [String: Int] = [:]
+        for (mark, member) in each.sorted(by: { $0.mark.time < $1.mark.time }) {
+            if let index = latest[mark.text], (mark.time &- marks[index].time).magnitude <= sameMarkSeconds {
+                if !marks[index].members.contains(member) { marks[index].members.append(member) }
+            } else {
+                latest[mark.text] = marks.count
+                marks.append(mark)
+                marks[marks.count - 1].members = [member]
+            }
+        }
+        return marks
+    }
+}

@@ -1,0 +1,106 @@
+import MoonraftBase
+import MoonraftMetrics
+import MoonraftRPC
+import MoonraftWire
+
+/// What a member sees of itself at one time.
+package struct MemberSample {
+    /// What the checks need to know beyond the metrics.
+    package struct Facts: Sendable {
+        /// The names of the members, by their ids in hexadecimal digits.
+        package var names: [String: String] = [:]
+        package var voters = 1
+        package var compactsAutomatically = false
+        /// The URLs that other machines can use without any authentication.
+        package var openClientURLs: [String] = []
+        package var openPeerURLs: [String] = []
+
+        package init() {}
+    }
+
+    package var metrics = MetricSnapshot()
+    package var facts = Facts()
+    /// The load and the slowest calls since the last sample.
+    package var load: [LoadAccounts.Entry] = []
+    package var slowest: [Moonraftpb_SlowCall] = []
+    package var watchers: [Moonraftpb_LaggingWatcher] = []
+
+    package init() {}
+}
+
+/// What a member remembers of its last hours, in bounded memory. It reads no clock.
+package struct MemberRecord {
+    package static let maxWatchers = 20
+
+    private(set) var metrics = MetricHistory()
+    private(set) var figures = FigureHistory()
+    private(set) var load = LoadHistory()
+    private(set) var flood: Flood?
+    private(set) var facts = MemberSample.Facts()
+    /// The furthest behind first.
+    private(set) var watchers: [Moonraftpb_LaggingWatcher] = []
+    /// Of the last sample, in seconds since 1970.
+    private(set) var time: Int64 = 0
+    private(set) var uptime = 0.0
+    let marks: MarkLog
+    private var sampledAt: Instant?
+
+    package init(marks: MarkLog) { self.marks = marks }
+
+    /// - Parameter time: the same moment as `now`, in seconds since 1970.
+    package mutating func add(_ sample: MemberSample, at now: Instant, time: Int64) {
+        let seconds = (now - (sampledAt ?? now)).inSeconds
+        let sinceLast = MetricWindow(old: metrics.now, new: sample.metrics, seconds: seconds)
+        sampledAt = now
+        uptime += seconds
+        self.time = time
+        facts = sample.facts
+        metrics.add(sample.metrics, at: now)
+        if figures.isDue(at: time) {
+            figures.add(.init(metrics.window(.seconds(FigureHistory.stepSeconds - 1)), time: time))
+        }
+        load.add(Self.load(sample, sinceLast))
+        flood = Flood(load, uptime: uptime, after: flood)
+        follow(sample.watchers, after: seconds)
+    }
+
+    /// The figures of the last few seconds.
+    var current: Moonraftpb_MemberFigures { .init(metrics.window(.seconds(2)), time: time) }
+
+    private static func load(_ sample: MemberSample, _ window: MetricWindow) -> LoadTable {
+        var table = LoadTable()
+        table.seconds = window.seconds
+        table.slowest = sample.slowest
+        for entry in sample.load {
+            let kind: LoadTable.Kind =
+                switch entry.kind {
+                case .user: .user
+                case .address: .address
+                case .prefix: .prefix
+                }
+            let load = entry.load
+            table.add(
+                .init(
+                    requests: Double(load.requests), bytes: Double(load.bytes), seconds: Double(load.nanoseconds) / 1e9),
+                to: .init(kind: kind, name: entry.name))
+        }
+        for (plugin, hooks) in window.histograms("moonraft_plugin_duration_seconds", by: "plugin") {
+            table.add(
+                .init(requests: Double(hooks.count), seconds: hooks.sum),
+                to: .init(kind: .plugin, name: Array(plugin.utf8)))
+        }
+        return table
+    }
+
+    /// Counts the time in which each watcher has not gained on the store.
+    private mutating func follow(_ lagging: [Moonraftpb_LaggingWatcher], after seconds: Double) {
+        watchers = lagging.sorted { $0.behind > $1.behind }.prefix(Self.maxWatchers).map { watcher in
+            var watcher = watcher
+            let before = watchers.first {
+                $0.peer == watcher.peer && $0.key == watcher.key && $0.behind <= watcher.behind
+            }
+            watcher.seconds = before.map { $0.seconds + seconds } ?? 0
+            return watcher
+        }
+    }
+}

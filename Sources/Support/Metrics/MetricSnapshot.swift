@@ -1,0 +1,84 @@
+/// The series of one scrape as values, for a member that reads its own metrics.
+///
+/// It leaves out counters and histograms that are still zero, which are most of a page.
+package struct MetricSnapshot: Sendable {
+    package typealias Labels = [String: String]
+
+    package struct Histogram: Sendable, Equatable {
+        package let bounds: [Double]
+        /// Not cumulative. The last count is for the values above all bounds.
+        package private(set) var counts: [UInt64]
+        package private(set) var sum: Double
+
+        package init(bounds: [Double], counts: [UInt64], sum: Double) {
+            self.bounds = bounds
+            self.counts = counts
+            self.sum = sum
+        }
+
+        package var count: UInt64 { counts.reduce(0, &+) }
+        package var mean: Double { count == 0 ? 0 : sum / Double(count) }
+
+        /// The number of values in the buckets that begin at `bound` or above.
+        package func count(above bound: Double) -> UInt64 {
+            zip(bounds, counts.dropFirst()).reduce(0) { $0 &+ ($1.0 >= bound ? $1.1 : 0) }
+        }
+
+        /// Interpolates within a bucket, as Prometheus does. Nil without values.
+        package func quantile(_ share: Double) -> Double? {
+            var rank = share * Double(count)
+            for (index, bound) in bounds.enumerated() where counts[index] > 0 {
+                let start = index == 0 ? 0 : bounds[index - 1]
+                if rank <= Double(counts[index]) { return start + (bound - start) * rank / Double(counts[index]) }
+                rank -= Double(counts[index])
+            }
+            return count == 0 ? nil : bounds.last
+        }
+
+        /// Both must have the same bounds.
+        package static func + (left: Self, right: Self) -> Self {
+            Self(bounds: left.bounds, counts: zip(left.counts, right.counts).map(&+), sum: left.sum + right.sum)
+        }
+
+        /// What was counted after `old`. A histogram that has begun again counts from zero.
+        fileprivate func increase(since old: Self?) -> Self {
+            guard let old, old.bounds == bounds, zip(counts, old.counts).allSatisfy(>=) else { return self }
+            return Self(bounds: bounds, counts: zip(counts, old.counts).map(-), sum: max(0, sum - old.sum))
+        }
+    }
+
+    var values: [String: [Labels: Double]] = [:]
+    var histograms: [String: [Labels: Histogram]] = [:]
+
+    package init() {}
+
+    /// All series with this name.
+    package subscript(name: String) -> [Labels: Double] { values[name] ?? [:] }
+
+    /// The sum of all series with this name; nil if there are none.
+    package func value(_ name: String) -> Double? { values[name]?.values.reduce(0, +) }
+
+    /// The series of a counter that have grown since `old`, with their growth. A counter that has begun again counts from zero.
+    package func increases(_ name: String, since old: Self) -> [Labels: Double] {
+        var increases: [Labels: Double] = [:]
+        for (labels, value) in self[name] {
+            let before = old[name][labels] ?? 0
+            if value != before { increases[labels] = value > before ? value - before : value }
+        }
+        return increases
+    }
+
+    /// The series of a histogram that have counted something since `old`, with what they have counted.
+    package func histograms(_ name: String, since old: Self) -> [Labels: Histogram] {
+        var increases: [Labels: Histogram] = [:]
+        for (labels, histogram) in histograms[name] ?? [:] {
+            let increase = histogram.increase(since: old.histograms[name]?[labels])
+            if increase.count > 0 { increases[labels] = increase }
+        }
+        return increases
+    }
+}
+
+extension MetricSnapshot.Labels {
+    init(labels: [(String, String)]) { self.init(labels) { _, last in last } }
+}
