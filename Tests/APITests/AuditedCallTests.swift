@@ -43,7 +43,7 @@ private let auditor = (
             for method in methods where !Self.exceptions.contains(method) {
                 let kind = try #require(method.auditKind, "\(method) has no name in audit records")
                 let expected = "\(method == .observe && user == "root" ? "watch" : "\(kind.name)") "
-                let caller = method == .authenticate ? "-" : user
+                let caller = kind == .authenticate ? "-" : user
                 let known = served.lines("audit").count
                 let stream = try served.open(method, message(method), as: user == "root" ? root : [])
                 let isRecorded = eventually {

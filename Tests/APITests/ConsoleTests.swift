@@ -110,7 +110,8 @@ import Testing
             activity.begin()
             activity.update()
             #expect(activity.changes == nil)
-            #expect(try Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything).plugins == "[]")
+            let all = try Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
+            #expect(all.plugins == "[]")
         }
     }
 
@@ -119,7 +120,7 @@ import Testing
             #expect(served.grantLease(7) == .ok && served.call(.put, Encoded.put("k", lease: 7)) == .ok)
             let activity = ConsoleActivity(node: served.node, policy: try served.engine())
             func shown() -> Moonraftpb_ConsoleActivityResponse? {
-                activity.update([])
+                activity.update()
                 return try? Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
             }
             activity.begin()

@@ -31,7 +31,8 @@ import Testing
             election/resign Resign console/figures Figures console/activity Activity console/viewer Viewer
             inspection/dryrun DryRun inspection/history History inspection/usage Usage inspection/audit Audit
             inspection/plugins Plugins plugins/list List plugins/piece GetPiece plugins/activate Activate
-            inspection/scan Scan plugins/run RunJob
+            inspection/scan Scan plugins/run RunJob inspection/diagnose Diagnose
+            inspection/emergency-diagnose EmergencyDiagnose
             """
         var words = expected.split(whereSeparator: \.isWhitespace).map(String.init)[...]
         var names: [String: String] = [:]

@@ -83,7 +83,7 @@ import Testing
             #expect(
                 served == [
                     .status, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-                    .pluginReload,
+                    .pluginReload, .diagnose, .emergencyDiagnose,
                 ])
             #expect(still.isWaiting(try still.open(.snapshot)))
             #expect(try still.outcome(.range, Encoded.range("k")) == rejection)
@@ -100,7 +100,7 @@ import Testing
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
-                .pluginStatus, .pluginReload, .consoleFigures, .consoleViewer,
+                .pluginStatus, .pluginReload, .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose,
             ]
             #expect(try methods(of: still, notRejectedWith: rejection) == expected)
             #expect(try still.outcome(.snapshot) == rejection)

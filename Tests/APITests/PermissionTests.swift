@@ -65,8 +65,9 @@ func withUsers(
         }
     }
 
-    @Test func fourCallsNeedNoUser() throws {
-        #expect(methods { !$0.needsUser } == [.authStatus, .authenticate, .healthCheck, .healthWatch])
+    @Test func onlyLoginsAndProbesNeedNoUser() throws {
+        #expect(
+            methods { !$0.needsUser } == [.authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose])
         try withUsers(options: { $0.http.hasConsole = true }) { served, _, _ in
             let nobody = RPCStatus(.invalidArgument, "etcdserver: user name is empty")
             for method in MoonraftAPI.Method.allCases where method.needsUser && method != .watch {
@@ -89,7 +90,7 @@ func withUsers(
         }
         let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins,
+            .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins, .diagnose,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

@@ -229,9 +229,9 @@ private typealias Response = Etcdserverpb_WatchResponse
             for key in ["k", "other", "k"] { #expect(served.write(key) == .ok) }
             #expect(eventually { (try? served.statistics().pendingEvents) == 3 })
             #expect(try served.statistics().slowWatchers == 1)
-            let slow = try #require(try served.onLoop { $0.slowestWatchers(5) }.first)
+            let slow = try #require(try served.onLoop { $0.takeObservations().watchers }.first)
             #expect(slow.peer == "10.0.0.7:4711" && slow.behind == 3)
-            #expect(slow.key == Array("k".utf8) && slow.rangeEnd == Array("l".utf8))
+            #expect(Array(slow.key) == Array("k".utf8) && Array(slow.rangeEnd) == Array("l".utf8))
             try call.read(true)
             let expected = Array(2...last) + [last + 1, last + 3]
             var revisions: [Int64] = []

@@ -40,6 +40,28 @@ import Testing
         #expect(kept.map(\.check) == ["member-down"])
     }
 
+    @Test func aSlowLeaderShouldHandOverToAHealthyVoter() {
+        var all = reports()
+        for index in all.indices {
+            all[index].member.id = UInt64(10 + index)
+            all[index].member.state.leader = 10
+        }
+        func command(slow: [Int]) -> String? {
+            var all = all
+            for index in slow {
+                all[index].findings = [
+                    .with {
+                        $0.severity = .warning
+                        $0.command = Check.moveLeader
+                    }
+                ]
+            }
+            return Moonraftpb_DiagnoseResponse(reports: all).findings.first?.command
+        }
+        #expect(command(slow: [0, 1]) == "moonctl move-leader c")
+        #expect(command(slow: [1]) == "moonctl top" && command(slow: [0, 1, 2]) == "moonctl top")
+    }
+
     @Test func differencesNameTheMembersOfEachValue() {
         var all = reports()
         for index in all.indices {

@@ -1,14 +1,15 @@
 import MoonraftBase
 import MoonraftMetrics
-import MoonraftRPC
 import MoonraftWire
 
 @testable import MoonraftDiagnosis
+@testable import MoonraftRPC
 
 /// A member whose metrics and load a test makes up.
 struct Patient {
     private(set) var record = MemberRecord(marks: MarkLog(startedAt: 0))
     var gauges = ["etcd_server_has_leader": 1.0]
+    var isAudited = false
     var sample = MemberSample()
     private(set) var seconds: Int64 = 1_000_000
 
@@ -19,6 +20,7 @@ struct Patient {
             seconds += 2
             sample.metrics = Exposition.snapshot { out in
                 for (name, value) in gauges { out.single(name, .gauge, "", value) }
+                if isAudited { out.sample("moonraft_plugin_calls_total", labels: [("hook", "audit")], 1) }
             }
             record.add(sample, at: Instant.distantPast + .seconds(seconds), time: seconds)
         }

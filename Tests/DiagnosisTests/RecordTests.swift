@@ -15,7 +15,7 @@ import Testing
         }
         let (points, step) = history.points(last: 24 * 3600, until: 8 * 3600)
         #expect(points.count == 360 && step == 60)
-        #expect(points.first?.time == 2 * 3600 + 60)
+        #expect(points.first?.time == 7260)
     }
 
     @Test func mergedPointsKeepThePeakOfTheLatency() {
@@ -68,6 +68,7 @@ import Testing
     @Test func aClientThatIsAlwaysBusyIsNoFloodButOneThatMultipliesItsLoadIs() throws {
         var patient = Patient()
         patient.serve(["kubernetes": 3000])
+        patient.isAudited = true
         patient.run(seconds: 300)
         #expect(patient.failing.isEmpty)
         patient.serve(["kubernetes": 3000, "o'hara": 9000])
@@ -92,7 +93,7 @@ import Testing
         let hour = patient.record.load.hour
         #expect(hour.rows.count < 500)
         #expect(hour.total(.user).requests == 400 * 130)
-        #expect(hour.rows[.init(kind: .user, name: Array("large".utf8))]?.requests == 100 * 130)
+        #expect(hour.rows[.init(kind: .user, name: Array("large".utf8))]?.requests == 13_000)
     }
 
     @Test func aWatcherThatCatchesUpIsNotStuck() {

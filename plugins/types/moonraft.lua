@@ -915,6 +915,7 @@ function cred:metadata(name) end
 ---@field peer string?
 ---@field source "none"|"plugin"|"core"|"timer"|"member"
 ---@field id string
+---@field trace_id string?
 ---@field stage "decided"|"completed"
 ---@field time number
 ---@field allowed boolean

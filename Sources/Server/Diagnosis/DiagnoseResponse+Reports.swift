@@ -43,32 +43,52 @@ extension Moonraftpb_DiagnoseResponse {
     }
 
     private static func findings(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Finding] {
-        var all = Topic.findings { detector in
-            if case .cluster(let detect) = detector { detect(reports.map(\.member)) } else { [] }
+        let members = reports.map(\.member)
+        let ofCluster = Topic.findings { detector in
+            if case .cluster(let detect) = detector { detect(members) } else { [] }
         }
-        /// The member whose findings count for a check that all members share.
-        var witnesses: [String: String] = [:]
-        for report in reports {
-            for var finding in report.findings {
-                if finding.members.isEmpty { finding.members = [report.member.name] }
-                if case .anyMember? = checks.first(where: { $0.name == finding.check })?.detector {
-                    witnesses[finding.check] = witnesses[finding.check] ?? report.member.name
-                    if witnesses[finding.check] != report.member.name { continue }
-                    finding.members = []
-                }
-                if let same = all.firstIndex(where: {
-                    ($0.check, $0.text, $0.key) == (finding.check, finding.text, finding.key)
-                }) {
-                    all[same].members += finding.members.filter { !all[same].members.contains($0) }
-                } else {
-                    all.append(finding)
-                }
+        var all: [Moonraftpb_Finding] = []
+        for finding in ofCluster + findingsOfMembers(reports) {
+            if let same = all.firstIndex(where: {
+                ($0.check, $0.text, $0.key) == (finding.check, finding.text, finding.key)
+            }) {
+                all[same].members += finding.members.filter { !all[same].members.contains($0) }
+            } else {
+                all.append(finding)
             }
+        }
+        for index in all.indices where all[index].command == Check.moveLeader {
+            all[index].command = commandToMoveLeader(from: all[index].members, members, findings: all)
         }
         func rank(_ finding: Moonraftpb_Finding) -> (Int, Int) {
             (-finding.severity.rawValue, checks.firstIndex { $0.name == finding.check } ?? checks.count)
         }
         return all.sorted { rank($0) < rank($1) }
+    }
+
+    private static func findingsOfMembers(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Finding] {
+        reports.flatMap { report in
+            report.findings.compactMap { finding in
+                var finding = finding
+                guard case .anyMember? = checks.first(where: { $0.name == finding.check })?.detector else {
+                    if finding.members.isEmpty { finding.members = [report.member.name] }
+                    return finding
+                }
+                let witness = reports.first { $0.findings.contains { $0.check == finding.check } }
+                return witness?.member.name == report.member.name ? finding : nil
+            }
+        }
+    }
+
+    /// Moving the leadership helps only if an affected member has it, and a voter without findings can take it.
+    private static func commandToMoveLeader(
+        from affected: [String], _ members: [Moonraftpb_MemberDiagnosis], findings: [Moonraftpb_Finding]
+    ) -> String {
+        let troubled = Set(findings.filter { $0.severity != .info }.flatMap(\.members))
+        guard members.contains(where: { affected.contains($0.name) && $0.state.leader == $0.id }),
+            let target = members.first(where: { !$0.isLearner && !troubled.contains($0.name) })
+        else { return "moonctl top" }
+        return "\(Check.moveLeader) \(String(target.id, radix: 16))"
     }
 
     private static func load(

@@ -6,6 +6,8 @@ extension MemberRecord {
     /// The gauge of a report that has the revision of the member's users and roles.
     package static let authRevisionGauge = "etcd_debugging_auth_revision"
 
+    static let stalledGauge = #"moonraft_serving{state="stalled"}"#
+
     /// What the checks of a single member find.
     package var findings: [Moonraftpb_Finding] {
         Topic.findings { detector in
@@ -30,6 +32,7 @@ extension MemberRecord {
         for name in BackupGauge.allCases.map(\.rawValue) + [Self.authRevisionGauge] {
             report.member.gauges[name] = metrics.now.value(name)
         }
+        if isStalled { report.member.gauges[Self.stalledGauge] = 1 }
         report.observations.now = load.now.message(limit: Self.reportedRows)
         report.observations.hour = load.hour.message(limit: Self.reportedRows)
         report.observations.watchers = watchers

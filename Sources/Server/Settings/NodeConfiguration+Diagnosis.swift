@@ -11,12 +11,13 @@ extension NodeConfiguration {
         "raft.election-timeout", "raft.heartbeat-interval", "raft.pre-vote", "storage.quota",
     ]
 
-    /// Every setting as the file would have it, by key. The tables of plugins are not settings. A URL loses its user and
-    /// password.
+    /// Every setting as the file would have it, by key. The tables of plugins are not settings. A URL loses its user, password
+    /// and query, which may be credentials.
     package var texts: [String: String] {
-        Dictionary(
-            uniqueKeysWithValues: Setting.all.map {
-                ($0.key, Setting.text($0.read(self)).replacing(#/://[^/"]*@/#, with: "://"))
+        let credentials = #/://(?:[^/"]*@)?([^"?]*)[^"]*/#
+        return Dictionary(
+            uniqueKeysWithValues: Setting.all.map { setting in
+                (setting.key, Setting.text(setting.read(self)).replacing(credentials) { "://\($0.1)" })
             })
     }
 

@@ -42,6 +42,8 @@ def console(cluster):
         page.open(cluster.members[0].url + "/console/")
         sign_in(page, "root")
         page.wait("!document.getElementById('doctor').hidden", 40)
+        # The plugins deny the first call of the page, before it has a user.
+        page.complaints.clear()
         yield page
 
 
@@ -171,7 +173,7 @@ def test_a_slow_plugin(cluster):
     with cluster.start().members[1].client() as client, console(cluster) as page, repeating(lambda: client.put(b"/key"), 0.05):
         both_say(cluster, page, "m2: ", "The plugin dawdle is slow")
         slowest = json.loads(cluster.ctl("top", "--once", "--interval=200ms", "-w", "json").stdout)["load"]["slowest"]
-        assert any(each["member"] == "m2" and "replication" in each["steps"] for each in slowest)
+        assert any(each["member"] == "m2" and "plugins" in each["steps"] for each in slowest)
 
 
 def test_a_filling_database(cluster):
@@ -235,6 +237,17 @@ def test_a_lost_quorum_lets_an_administrator_see_diagnostics_and_no_key(cluster)
         page.wait_text("The cluster has a quorum again.", "#login", 60)
 
 
+def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_diagnosis(cluster, library):  # noqa: F811
+    for member in cluster.members:
+        member.env["LD_PRELOAD"] = str(library)
+    leader = cluster.start().leader()
+    first, second = (member for member in cluster.members if member is not leader)
+    with fault(first, "stall-member"), fault(second, "stall-member"):
+        eventually(lambda: "of the 3 voters have stalled" in run([moonctl_binary(), *leader.ctl_flags, "doctor"], check=False, timeout=60).stdout,
+                   PATIENCE)
+        assert "runs, but is not ready" in run([moonctl_binary(), *first.ctl_flags, "doctor"], check=False, timeout=60).stderr
+
+
 # ------------------------------------------------------------------------------------------------------- other checks
 
 
@@ -277,6 +290,7 @@ def test_an_administrator_of_a_plugin_gets_a_diagnosis_without_a_quorum(tmp_path
 
 
 def test_a_bundle_has_all_members_and_no_key_value_or_secret(cluster):
+    cluster.members[0].flags += ["--tracing.address", "http://collector.example/v1/traces?key=private/key"]
     with cluster.start().members[1].client() as client:
         client.put(b"/private/name", b"private value" * 50_000)
         secrets = [b"private/", b"private value", b64("/private/").encode(), password("root").encode(), client.metadata[0][1].encode()]

@@ -55,8 +55,10 @@ struct DoctorCommand: ClientCommand {
         do throws(CallError) {
             diagnosis = try await DiagnosisClient(session.options, endpoints: session.endpoints).diagnose(request)
         } catch {
+            let lines = [Self.hint(error)].compactMap(\.self) + (await Self.readiness(session))
             throw CommandError(
-                .badConnection, "the cluster cannot be checked: \(error.clientText)", hint: Self.hint(error))
+                .badConnection, "the cluster cannot be checked: \(error.clientText)",
+                hint: lines.joined(separator: "\n"))
         }
         let fails = diagnosis.findings.contains { $0.severity.rawValue >= failOn.severity.rawValue }
         if fails || !quiet { try session.print(DoctorReport(diagnosis: diagnosis)) }
@@ -74,7 +76,23 @@ struct DoctorCommand: ClientCommand {
         if error.code == .unimplemented { return "The endpoint is etcd, or an older release of Moonraft." }
         if error.origin == .tls { return CommandError(error, of: .diagnose).hint }
         guard error.mayLackQuorum else { return "Only an administrator may check the cluster. Name one with --user." }
-        return "Name all members with --endpoints. A member that runs but serves nobody says why on its page /readyz."
+        return "Name all members with --endpoints."
+    }
+
+    /// What the members that run, but take no calls, say about themselves.
+    private static func readiness(_ session: Session) async -> [String] {
+        var lines: [String] = []
+        for endpoint in session.endpoints {
+            let http = HTTPExchange(endpoint, tls: session.options.tls)
+            guard let page = try? await http.send("GET", "/readyz", timeout: session.options.dialTimeout),
+                page.status == 503
+            else { continue }
+            let reasons = String(decoding: page.body, as: UTF8.self).split(separator: "\n").filter {
+                $0.hasPrefix("[-]")
+            }
+            lines += reasons.map { Columns.line("\(endpoint) runs, but is not ready: \($0.dropFirst(3))") }
+        }
+        return lines
     }
 
     // MARK: The bundle

@@ -100,12 +100,24 @@ final class DiagnosisService {
         }
     }
 
+    /// Whether this member can confirm no read, or commit no write. A login needs both.
     private func lacksQuorum(_ body: @escaping (Bool) -> Void) {
         if context.status.serving.level == .nothing { return body(true) }
-        if context.isReadable(serializable: false) { return body(false) }
+        if context.isReadable(serializable: false) { return isLogStuck(body) }
         guard context.status.hasLeader else { return body(true) }
-        context.whenReadIndexIsApplied(timeout: context.options.leaderWait) {
-            body($0 != nil && $0 != .tooManyRequests)
+        context.whenReadIndexIsApplied(timeout: context.options.leaderWait) { [self] error in
+            error == nil || error == .tooManyRequests ? isLogStuck(body) : body(true)
+        }
+    }
+
+    /// Members whose disks hang still confirm reads.
+    private func isLogStuck(_ body: @escaping (Bool) -> Void) {
+        let status = context.status
+        guard status.pendingProposals.load(ordering: .relaxed) > 0 else { return body(false) }
+        let applied = status.appliedIndex.load(ordering: .relaxed)
+        context.loop.eventLoop.assumeIsolated().scheduleTask(in: context.options.leaderWait) { [loop = context.loop] in
+            let isWaiting = status.pendingProposals.load(ordering: .relaxed) > 0
+            loop.batch { body(isWaiting && status.appliedIndex.load(ordering: .relaxed) == applied) }
         }
     }
 

@@ -73,7 +73,8 @@ final class Monitor: Sendable {
         var loops: [LoopStatistics] = []
         var waiting: [Query?] = []
         while !isStopping.load(ordering: .acquiring) {
-            if Instant.now - sampledAt >= (waiting.isEmpty ? Self.interval : Self.maxAge) {
+            let hasOtherLeader = statistics.message.leader != node.status.leader.load(ordering: .relaxed)
+            if hasOtherLeader || Instant.now - sampledAt >= (waiting.isEmpty ? Self.interval : Self.maxAge) {
                 let sample: MemberSample
                 (sample, loops) = self.sample()
                 sampledAt = .now

@@ -63,6 +63,7 @@ extension Method {
         case .unlock: .deleteRange
         case .leader, .observe, .history, .usage: .range
         case .diagnose: .status
+        case .emergencyDiagnose: .authenticate
         case .dryRun: .dryRun
         case .auditSearch: .auditSearch
         case .pluginPutPiece: .pluginUpload

@@ -100,8 +100,10 @@ function showState() {
   else if (connection === "open" && session.emergency) showAlerts([{ level: "bad", text: "You have signed in without a quorum. You see diagnostics, but no keys, and can change nothing." }]);
   else if (refusal) showAlerts([{ level: "bad", text: refusal }]);
   else if (connection === "lost") showAlerts([{ level: "bad", text: "This member does not respond. The page shows what was true before." }]);
-  setText(byID("where"), cluster.members.length ? cluster.name(cluster.own) : "");
-  document.title = cluster.members.length ? `${cluster.name(cluster.own)} · Moonraft` : "Moonraft";
+  const own = diagnosis.latest?.members.find((member) => member.ID === diagnosis.latest.header.member_id)?.name;
+  const name = (session.emergency ? own : cluster.own && cluster.members.length && cluster.name(cluster.own)) || "";
+  setText(byID("where"), name);
+  document.title = name ? `${name} · Moonraft` : "Moonraft";
 }
 
 function problems() {

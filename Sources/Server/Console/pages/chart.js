@@ -17,6 +17,7 @@ const figures = [
 const colours = ["#3b7ddd", "#d97706", "#15996b", "#c2479b", "#8a63d2", "#0e9aa7", "#8c8c3c"];
 const markColours = { election: "--bad", alarm: "--bad", repair: "--warn", start: "--warn", activation: "--accent", membership: "--accent", backup: "--good" };
 const shownMarks = 50;
+const shortestSpan = 300;
 
 let marks = [];
 let names = [];
@@ -57,8 +58,10 @@ function drawMarks(canvas, area, graph) {
 function rows(members, chart, end, span) {
   const step = Math.max(10, ...members.map((member) => member.history_step_seconds ?? 0));
   const points = members.map((member) => new Map((member.history ?? []).map((point) => [Number(point.time), point])));
+  // The members may be younger than the period.
+  const start = Math.max(end - span, Math.min(end - shortestSpan, ...points.map((each) => Math.min(...each.keys()) - 2 * step)));
   const all = [];
-  for (let time = Math.ceil((end - span) / step) * step; time < end + step; time += step) {
+  for (let time = Math.ceil(start / step) * step; time < end + step; time += step) {
     // JSON leaves out a zero, unless the field is optional.
     all.push([new Date(time * 1000), ...points.map((each) => (each.has(time) ? (each.get(time)[chart.field] ?? (chart.isOptional ? null : 0)) : null))]);
   }

@@ -3,6 +3,7 @@
 import { cluster } from "./cluster.js";
 import { showCharts } from "./chart.js";
 import { fromBase64, show } from "./bytes.js";
+import { moonctl } from "./command.js";
 import { diagnosis } from "./diagnosis.js";
 import { badge, byID, commandBox, element, fill, replace, setText } from "./dom.js";
 import { count, hex, latency, microseconds, percent, plural, rate, seconds, size } from "./format.js";
@@ -67,7 +68,7 @@ function showFindings(findings) {
       element("p", {}, badge(...(levels[severity] ?? levels.WARNING)), " ", element("strong", {}, members ? `${members.join(", ")}: ` : "", text), " ",
         key && element("a", { href: keyAddress("in", fromBase64(key)) }, element("code", {}, show(fromBase64(key))))),
       element("p", {}, advice, " ", element("span", { class: "hint" }, `See ${runbook}.`)),
-      command && commandBox(command),
+      command && commandBox(command.replace(/moonctl (.+?)(?=; | && |$)/g, (_, words) => moonctl(words))),
     ));
   replace(list, items.length ? items : element("li", {}, badge("Healthy", "good"), " The checks have found nothing."));
 }

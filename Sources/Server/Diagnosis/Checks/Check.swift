@@ -17,6 +17,9 @@ struct Check: Sendable {
     /// The most symptoms of one check on one member.
     static let maxSymptoms = 5
 
+    /// A command that the member which merges the reports completes, because it knows a better leader.
+    static let moveLeader = "moonctl move-leader"
+
     let name: String
     let severity: Moonraftpb_Finding.Severity
     let advice: String
@@ -102,6 +105,8 @@ extension MemberRecord {
     func isSet(_ name: String, _ label: String, _ value: String) -> Bool {
         series(name, equal: 1).contains { $0[label] == value }
     }
+
+    var isStalled: Bool { isSet("moonraft_serving", "state", "stalled") }
 
     func name(of id: String) -> String { facts.names[id] ?? id }
 }

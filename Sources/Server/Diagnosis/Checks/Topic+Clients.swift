@@ -16,7 +16,10 @@ extension Topic {
                         their shares.
                         """,
                     detector: .member { member in
-                        member.flood.map { [$0.symptom] } ?? []
+                        let isAudited = member.metrics.now["moonraft_plugin_calls_total"].keys.contains {
+                            $0["hook"] == "audit"
+                        }
+                        return member.flood.map { [$0.symptom(isAudited: isAudited)] } ?? []
                     },
                     alerts: [
                         Alert(
@@ -96,11 +99,8 @@ extension Topic {
                         guard let calls = member.minute.requestDurations,
                             calls.count(above: 0.25) >= max(10, calls.count / 100)
                         else { return [] }
-                        let busiest = member.load.now.busiestClient(by: \.seconds).map {
-                            " The \($0.subject.text) causes \(Quantity.percent($0.share)) of that time."
-                        }
                         return [
-                            "The slowest 1 % of the requests take \(Quantity.latency(calls.quantile(0.99) ?? 0)) or more.\(busiest ?? "")"
+                            "The slowest 1 % of the requests take \(Quantity.latency(calls.quantile(0.99) ?? 0)) or more.\(member.busiest)"
                         ]
                     },
                     alerts: [
@@ -118,6 +118,26 @@ extension Topic {
                     ]),
                 // A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So the alert does not count
                 // these two codes on a member whose plugins have rejected a request.
+                Check(
+                    name: "logins-slow", severity: .warning,
+                    advice:
+                        "Passwords are checked one after the other. A client should log in once, and keep its token.",
+                    command: "moonctl top --by time",
+                    detector: .member { member in
+                        let logins = member.minute.histogram("etcd_server_request_duration_seconds") {
+                            $0["type"] == "Authenticate"
+                        }
+                        let count = logins?.count(above: 2) ?? 0
+                        return when(
+                            count >= 20, "\(count) logins have taken more than 2 s in the last minute.\(member.busiest)"
+                        )
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftLoginsSlow", .warning, for: "10m",
+                            #"moonraft_check_failing{check="logins-slow"} == 1"#,
+                            summary: "Logins on {{ $labels.instance }} take seconds.")
+                    ]),
                 Check(
                     name: "requests-fail", severity: .warning,
                     advice: "The runbook says what each code means.",
@@ -170,14 +190,26 @@ extension Topic {
     ]
 }
 
+extension MemberRecord {
+    /// A sentence about the client whose requests take most of the time. Empty if it sends too little to be the cause.
+    fileprivate var busiest: String {
+        let now = load.now
+        guard let (subject, amounts, share) = now.busiestClient(by: \.seconds),
+            amounts.requests >= 10 * now.seconds || amounts.bytes >= 1e6 * now.seconds
+        else { return "" }
+        return " The requests of the \(subject.text) take \(Quantity.percent(share)) of the time of all."
+    }
+}
+
 extension Flood {
-    fileprivate var symptom: Symptom {
+    fileprivate func symptom(isAudited: Bool) -> Symptom {
         let rates = "\(Quantity.whole(requests)) requests and \(Quantity.size(bytes)) a second"
+        let name = quoted(String(decoding: subject.name, as: UTF8.self))
         let filter = subject.kind == .user ? "--by" : "--address"
         return Symptom(
             "The \(subject.text) floods the member with \(rates). That is \(Quantity.percent(share)) of its load.",
             key: Data(prefix),
-            command: "moonctl audit \(filter) \(quoted(String(decoding: subject.name, as: UTF8.self))) --since 5m")
+            command: isAudited ? "moonctl audit \(filter) \(name) --since 5m" : "moonctl top")
     }
 }
 

@@ -20,12 +20,16 @@ extension Topic {
                     command: "moonctl endpoint health",
                     detector: .cluster { members in
                         let voters = members.filter { !$0.isLearner }
-                        let missing = voters.filter { !$0.responds }.map(\.name)
+                        let stalled = voters.filter { $0.gauges[MemberRecord.stalledGauge] != nil }.map(\.name)
+                        let missing = voters.filter { !$0.responds }.map(\.name) + stalled
+                        let cause =
+                            stalled.isEmpty
+                            ? "cannot be reached" : stalled == missing ? "have stalled" : "are down or have stalled"
                         let text =
-                            "No quorum, so nothing can be written here: \(missing.listed) of the \(voters.count) voters cannot be reached."
+                            "No quorum, so nothing can be written here: \(missing.listed) of the \(voters.count) voters \(cause)."
                         // A leader has heard from a majority a moment ago, even if that is too busy for a query.
-                        let hasLeader = members.contains { $0.state.leader == $0.id && $0.id != 0 }
-                        return when(2 * missing.count >= voters.count && !hasLeader, Symptom(text, members: []))
+                        let isLed = stalled.isEmpty && members.contains { $0.state.leader == $0.id && $0.id != 0 }
+                        return when(2 * missing.count >= voters.count && !isLed, Symptom(text, members: []))
                     },
                     alerts: [
                         Alert(
@@ -63,8 +67,17 @@ extension Topic {
                         "Start it again with its data directory. If the directory is gone, replace the member.",
                     command: "moonctl member list",
                     detector: .cluster { members in
-                        members.filter { !$0.responds }.map {
-                            Symptom("The member does not respond (\($0.problem)).", members: [$0.name])
+                        members.filter { !$0.responds }.map { member in
+                            // A member publishes its name when it first starts.
+                            let id = String(member.id, radix: 16)
+                            guard member.name == id else {
+                                return Symptom(
+                                    "The member does not respond (\(member.problem)).", members: [member.name])
+                            }
+                            return Symptom(
+                                "The member was added, but has never started. Remove it if it never will.",
+                                members: [id],
+                                command: "moonctl member remove \(id)")
                         }
                     },
                     alerts: [
@@ -87,7 +100,7 @@ extension Topic {
                         """,
                     detector: .member { member in
                         when(
-                            member.isSet("moonraft_serving", "state", "stalled"),
+                            member.isStalled,
                             "The member has stopped applying, probably because its disk hangs.")
                     },
                     alerts: [
@@ -190,7 +203,7 @@ extension Topic {
                 Check(
                     name: "heartbeats-late", severity: .warning,
                     advice: "Give the member more processor time, or move the leadership.",
-                    command: "moonctl move-leader MEMBER_ID",
+                    command: Check.moveLeader,
                     detector: .member { member in
                         let count = member.minute.increase("etcd_server_heartbeat_send_failures_total")
                         return when(

@@ -77,7 +77,6 @@ extension Topic {
                         Every request of the same event loop waits meanwhile. Bind the plugin to fewer keys, or \
                         go back to the previous set.
                         """,
-                    command: "moonctl plugin rollback",
                     detector: .member { member in
                         let name = "moonraft_plugin_duration_seconds"
                         let slow = member.recentWindows.flatMap { window in
@@ -95,7 +94,10 @@ extension Topic {
                                 + [hooks, procedures].joined().filter { $1.sum > 0.3 * max(10, window.seconds) }
                         }
                         return Dictionary(slow) { first, _ in first }.map {
-                            "The plugin \($0.key) is slow: a call of its hooks takes \(Quantity.latency($0.value.mean)) on average."
+                            Symptom(
+                                "The plugin \($0.key) is slow: a call of its hooks takes \(Quantity.latency($0.value.mean)) on average.",
+                                command: member["moonraft_plugin_set"] > 1
+                                    ? "moonctl plugin rollback" : "moonctl top --by time")
                         }
                     },
                     alerts: [

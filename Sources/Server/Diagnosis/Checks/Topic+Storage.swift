@@ -16,7 +16,7 @@ extension Topic {
                         Find the program that shares the disk, or give the volume more IOPS. If this member \
                         leads, move the leadership meanwhile.
                         """,
-                    command: "moonctl move-leader MEMBER_ID",
+                    command: Check.moveLeader,
                     detector: .member { member in
                         // A few slow syncs happen on any disk.
                         let syncs = member.recentWindows.compactMap {

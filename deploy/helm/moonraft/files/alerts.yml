@@ -1,24 +1,17 @@
-# Copied from deploy/prometheus by scripts/render-manifests.sh. Do not edit.
 # Alerts for a Moonraft cluster, for Prometheus' `rule_files`. `runbook_url` leads to what to do about each. Replace
 # `docs/operating/runbook.md` by an address if your team reads the runbook elsewhere. deploy/README.md shows how to install this file.
+#
+# `make docs` writes this file from the checks of `moonctl doctor`, in Sources/Server/Diagnosis/Checks.
 #
 # Rules written for etcd work as well: the series that they ask for have etcd's names and meaning. These use some that
 # etcd lacks: the lag of a follower, standing alarms, and the bytes in use, which are what the quota counts here.
 groups:
   - name: moonraft-members
     rules:
-      - alert: MoonraftMemberDown
-        expr: up{job=~".*(moonraft|etcd).*"} == 0
-        for: 3m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} does not respond."
-          runbook_url: docs/operating/runbook.md#a-member-is-down
-
       - alert: MoonraftNoQuorum
         expr: >
-          2 * sum without (instance) (up{job=~".*(moonraft|etcd).*"})
-          <= count without (instance) (up{job=~".*(moonraft|etcd).*"})
+          2 * sum without (instance) (up{job=~".*(moonraft|etcd).*"}) <= count without (instance)
+          (up{job=~".*(moonraft|etcd).*"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -32,6 +25,45 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows of no leader."
           runbook_url: docs/operating/runbook.md#no-leader
+
+      - alert: MoonraftMemberDown
+        expr: up{job=~".*(moonraft|etcd).*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond."
+          runbook_url: docs/operating/runbook.md#a-member-is-down
+
+      - alert: MoonraftStalled
+        expr: moonraft_serving{state="stalled"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped applying, probably because its disk hangs."
+          runbook_url: docs/operating/runbook.md#a-member-has-stalled
+
+      - alert: MoonraftMemberSilent
+        expr: moonraft_monitor_age_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not examined itself for {{ humanizeDuration $value }}."
+          runbook_url: docs/operating/runbook.md#a-member-has-stalled
+
+      - alert: MoonraftOtherHistory
+        expr: moonraft_serving{state="other_history"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has another history than its cluster, and serves nobody."
+          runbook_url: docs/operating/runbook.md#a-member-has-another-history
+
+      - alert: MoonraftNotServing
+        expr: moonraft_check_failing{check="not-serving"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients, because its cluster is not ready."
+          runbook_url: docs/operating/runbook.md#the-cluster-serves-no-clients-yet
 
       - alert: MoonraftLeaderChanges
         expr: max without (instance) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
@@ -58,55 +90,60 @@ groups:
 
       - alert: MoonraftPeersSlow
         expr: >
-          histogram_quantile(0.99,
-          sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
+          histogram_quantile(0.99, sum by (job, instance, To, le)
+          (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} needs {{ humanizeDuration $value }} to reach member {{ $labels.To }}."
           runbook_url: docs/operating/runbook.md#the-network-is-slow
 
-  - name: moonraft-requests
-    rules:
-      # A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So these two codes do not count on a
-      # member whose plugins have rejected a request. Plugins that fail have alerts of their own.
-      - alert: MoonraftRequestsFail
+      - alert: MoonraftEvenVoters
+        expr: moonraft_check_failing{check="even-voters"} == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} has an even number of voters."
+          runbook_url: docs/operating/runbook.md#the-number-of-voters-is-even
+
+      - alert: MoonraftVersionsDiffer
+        expr: count by (job) (count by (job, version) (moonraft_version)) > 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "The members run different versions."
+          runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+
+      - alert: MoonraftSettingsDiffer
+        expr: max by (job) (moonraft_settings_hash) != min by (job) (moonraft_settings_hash)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The members differ in a setting that should be the same on all."
+          runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+
+      - alert: MoonraftFilesNearlyUsed
         expr: >
-          sum by (job, instance, grpc_service, grpc_method) (
-          rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
-          or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
-          unless on (job, instance) moonraft_plugin_denies_total > 0))
-          > 0.05 * sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
+          process_open_fds{job=~".*(moonraft|etcd).*"} > 0.8 *
+          process_max_fds{job=~".*(moonraft|etcd).*"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls."
-          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+          summary: "{{ $labels.instance }} has {{ $value }} files and connections open, close to its limit."
+          runbook_url: docs/operating/runbook.md#too-many-open-files
 
-      - alert: MoonraftRequestsSlow
-        expr: >
-          histogram_quantile(0.99,
-          sum by (job, instance, type, le) (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
-        for: 10m
+      - alert: MoonraftLogLinesDropped
+        expr: increase(moonraft_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ humanizeDuration $value }} or more."
-          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-
-      - alert: MoonraftProposalsFail
-        expr: rate(etcd_server_proposals_failed_total[15m]) > 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} loses {{ printf \"%.1f\" $value }} writes a second to timeouts or elections."
-          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-
-  - name: moonraft-disk
+          summary: "{{ $labels.instance }} could not write {{ printf \"%.0f\" $value }} lines of its log."
+          runbook_url: docs/operating/runbook.md#the-log-loses-lines
+  - name: moonraft-storage
     rules:
       - alert: MoonraftLogDiskSlow
         expr: >
-          histogram_quantile(0.99,
-          sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -115,16 +152,22 @@ groups:
 
       - alert: MoonraftDatabaseDiskSlow
         expr: >
-          histogram_quantile(0.99,
-          sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration $value }} or more."
           runbook_url: docs/operating/runbook.md#the-disk-is-slow
 
-  - name: moonraft-space
-    rules:
+      - alert: MoonraftDiskFilling
+        expr: moonraft_check_failing{check="disk-filling"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, or will be soon."
+          runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
+
       - alert: MoonraftNoSpace
         expr: moonraft_alarms{type="NOSPACE"} == 1
         labels: {severity: critical}
@@ -142,46 +185,38 @@ groups:
 
       - alert: MoonraftQuotaSoonUsed
         expr: >
-          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) > etcd_server_quota_backend_bytes
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) >
+          etcd_server_quota_backend_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} will have used its quota in four hours."
           runbook_url: docs/operating/runbook.md#the-database-is-full
 
+      - alert: MoonraftNeverCompacted
+        expr: moonraft_check_failing{check="never-compacted"} == 1
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "Nobody compacts the history of {{ $labels.instance }}."
+          runbook_url: docs/operating/runbook.md#the-history-is-never-compacted
+
       - alert: MoonraftFileLargerThanContent
         expr: >
-          etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes
-          and etcd_mvcc_db_total_size_in_bytes > 512e6
+          etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes and
+          etcd_mvcc_db_total_size_in_bytes > 512e6
         for: 1h
         labels: {severity: info}
         annotations:
           summary: "More than half of {{ $labels.instance }}'s database file is free space."
           runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
 
-  - name: moonraft-process
-    rules:
       - alert: MoonraftCorrupt
         expr: moonraft_alarms{type="CORRUPT"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The alarm CORRUPT stands: members hold different data."
           runbook_url: docs/operating/runbook.md#a-member-differs
-
-      - alert: MoonraftOtherHistory
-        expr: moonraft_serving{state="other_history"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} has another history than its cluster, and serves nobody."
-          runbook_url: docs/operating/runbook.md#a-member-has-another-history
-
-      - alert: MoonraftStalled
-        expr: moonraft_serving{state="stalled"} == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} has stopped applying, probably because its disk hangs."
-          runbook_url: docs/operating/runbook.md#a-member-has-stalled
 
       - alert: MoonraftDatabaseDamaged
         expr: moonraft_database_damaged == 1
@@ -198,12 +233,48 @@ groups:
           summary: "{{ $labels.instance }} has replaced a damaged database; check its disk."
           runbook_url: docs/operating/runbook.md#a-database-is-damaged
 
+      - alert: MoonraftBackupsFail
+        expr: increase(moonraft_backup_failures_total[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot make backups."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+
+      - alert: MoonraftBackupsMissing
+        expr: >
+          time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
+          without (instance) (moonraft_backup_interval_seconds)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest backup was made {{ $value | humanizeDuration }} ago."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+
+      - alert: MoonraftArchiveLate
+        expr: >
+          time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds) > max without
+          (instance) (moonraft_backup_max_age_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest restorable point is {{ $value | humanizeDuration }} old."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+  - name: moonraft-security
+    rules:
       - alert: MoonraftCertificateExpires
         expr: moonraft_tls_certificate_expiry_seconds - time() < 14 * 86400
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.name }} ({{ $labels.file }}) on {{ $labels.instance }} expires in {{ humanizeDuration $value }}."
+          runbook_url: docs/operating/runbook.md#a-certificate-expires
+
+      - alert: MoonraftCertificateExpired
+        expr: moonraft_check_failing{check="certificate-expired"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate on {{ $labels.instance }} has expired."
           runbook_url: docs/operating/runbook.md#a-certificate-expires
 
       - alert: MoonraftCertificatesBroken
@@ -214,21 +285,23 @@ groups:
           summary: "{{ $labels.instance }} cannot use its new certificate files and keeps the old ones."
           runbook_url: docs/operating/runbook.md#a-certificate-expires
 
-      - alert: MoonraftFilesNearlyUsed
-        expr: process_open_fds{job=~".*(moonraft|etcd).*"} > 0.8 * process_max_fds{job=~".*(moonraft|etcd).*"}
-        for: 5m
+      - alert: MoonraftOpenClientPort
+        expr: moonraft_check_failing{check="open-client-port"} == 1
+        for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} files and connections open, close to its limit."
-          runbook_url: docs/operating/runbook.md#too-many-open-files
+          summary: "{{ $labels.instance }} serves other machines without authentication."
+          runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
 
-      - alert: MoonraftLogLinesDropped
-        expr: increase(moonraft_log_lines_dropped_total[10m]) > 0
-        labels: {severity: warning}
+      - alert: MoonraftOpenPeerPort
+        expr: moonraft_check_failing{check="open-peer-port"} == 1
+        for: 1h
+        labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} could not write {{ printf \"%.0f\" $value }} lines of its log."
-          runbook_url: docs/operating/runbook.md#the-log-loses-lines
-
+          summary: "{{ $labels.instance }} accepts members without a certificate."
+          runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
+  - name: moonraft-plugins
+    rules:
       - alert: MoonraftPluginsMissing
         expr: moonraft_plugin_set_loaded == 0
         for: 1m
@@ -237,7 +310,6 @@ groups:
           summary: "{{ $labels.instance }} cannot load the plugins of the cluster and rejects requests."
           runbook_url: docs/operating/runbook.md#plugins-are-missing
 
-      # A rejection is no error of a hook, so it does not count here.
       - alert: MoonraftPluginFails
         expr: sum by (job, instance, plugin, hook) (rate(moonraft_plugin_errors_total[5m])) > 0
         for: 5m
@@ -253,6 +325,14 @@ groups:
         annotations:
           summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem."
           runbook_url: docs/operating/runbook.md#a-plugin-fails
+
+      - alert: MoonraftPluginSlow
+        expr: moonraft_check_failing{check="plugin-slow"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A plugin on {{ $labels.instance }} delays requests."
+          runbook_url: docs/operating/runbook.md#a-plugin-is-slow
 
       - alert: MoonraftPluginMissedKeys
         expr: max without (instance) (moonraft_plugin_missed_ends) > 0
@@ -286,7 +366,9 @@ groups:
           runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
 
       - alert: MoonraftAuditGap
-        expr: increase(moonraft_plugin_audit_gaps_total[1h]) + increase(moonraft_plugin_audit_dropped_total[1h]) > 0
+        expr: >
+          increase(moonraft_plugin_audit_gaps_total[1h]) +
+          increase(moonraft_plugin_audit_dropped_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has lost {{ printf \"%.0f\" $value }} audit records."
@@ -307,7 +389,9 @@ groups:
           runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
 
       - alert: MoonraftFeedIncomplete
-        expr: increase(moonraft_plugin_event_gaps_total[1h]) + increase(moonraft_plugin_event_skipped_total[1h]) > 0
+        expr: >
+          increase(moonraft_plugin_event_gaps_total[1h]) +
+          increase(moonraft_plugin_event_skipped_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has left out changes."
@@ -328,32 +412,74 @@ groups:
           summary: "{{ printf \"%.0f\" $value }} lines of {{ $labels.plugin }} on {{ $labels.instance }} were given up."
           runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
 
-  - name: moonraft-backups
+      - alert: MoonraftTracesLost
+        expr: rate(moonraft_tracing_spans_dropped_total[5m]) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} drops spans."
+          runbook_url: docs/operating/runbook.md#traces-are-lost
+  - name: moonraft-clients
     rules:
-      # One member makes the backups of a cluster, so the newest one counts.
-      - alert: MoonraftBackupsMissing
-        expr: >
-          time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds)
-          > 2 * max without (instance) (moonraft_backup_interval_seconds)
-        for: 10m
-        labels: {severity: critical}
-        annotations:
-          summary: "The newest backup was made {{ $value | humanizeDuration }} ago."
-          runbook_url: docs/operating/runbook.md#backups-are-missing
-
-      - alert: MoonraftArchiveLate
-        expr: >
-          time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds)
-          > max without (instance) (moonraft_backup_max_age_seconds)
+      - alert: MoonraftClientFloods
+        expr: moonraft_check_failing{check="client-floods"} == 1
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: info}
         annotations:
-          summary: "The newest restorable point is {{ $value | humanizeDuration }} old."
-          runbook_url: docs/operating/runbook.md#backups-are-missing
+          summary: "One client has multiplied the load of {{ $labels.instance }}."
+          runbook_url: docs/operating/runbook.md#one-client-causes-the-load
 
-      - alert: MoonraftBackupsFail
-        expr: increase(moonraft_backup_failures_total[30m]) > 2
+      - alert: MoonraftClientSlowed
+        expr: moonraft_check_failing{check="client-slowed"} == 1
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} delays or rejects the requests of a client."
+          runbook_url: docs/operating/runbook.md#one-client-causes-the-load
+
+      - alert: MoonraftWatcherStuck
+        expr: moonraft_check_failing{check="watcher-stuck"} == 1
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot make backups."
-          runbook_url: docs/operating/runbook.md#backups-are-missing
+          summary: "A watcher on {{ $labels.instance }} does not catch up."
+          runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
+
+      - alert: MoonraftRequestsSlow
+        expr: >
+          histogram_quantile(0.99, sum by (job, instance, type, le)
+          (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ humanizeDuration $value }} or more."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+      - alert: MoonraftLoginsSlow
+        expr: moonraft_check_failing{check="logins-slow"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Logins on {{ $labels.instance }} take seconds."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+      - alert: MoonraftRequestsFail
+        expr: >
+          sum by (job, instance, grpc_service, grpc_method) (
+          rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
+          or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
+          unless on (job, instance) moonraft_plugin_denies_total > 0)) > 0.05 * sum by (job, instance,
+          grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+
+      - alert: MoonraftProposalsFail
+        expr: rate(etcd_server_proposals_failed_total[15m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses {{ printf \"%.1f\" $value }} writes a second to timeouts or elections."
+          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
