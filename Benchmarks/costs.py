@@ -3,7 +3,7 @@
 
     costs.py bin/moonraft [--record]
 
-Callgrind counts both for all threads of the server, so the results do not depend on the speed or the load of the machine.
+Callgrind counts both for all threads of the server but the monitor, so the results do not depend on the speed or the load of the machine.
 They do depend on the processor's architecture and on the compiler.
 """
 
@@ -28,11 +28,13 @@ ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc")
 FLAGS = ["--heartbeat-interval", "5000", "--election-timeout", "50000", "--backend-batch-interval", "10s",
          "--backend-batch-limit", "500", "--transport.event-loops", "1", "--quota-backend-bytes", str(64 << 20),
          "--storage.map-size", "1GiB", "--log-level", "error"]
+#: The same holds for the thread that samples the member every two seconds. Only its profile has this symbol.
+MONITOR = "MoonraftAPI7MonitorC3run"
 
 
-def totals(profile):
-    """The instructions in a profile, and its calls of the allocator from other functions."""
-    text, allocations, caller, callee = profile.read_text(), 0, None, None
+def totals(text):
+    """The instructions in the profile of a thread, and its calls of the allocator from other functions."""
+    allocations, caller, callee = 0, None, None
     for kind, value in re.findall(r"^(fn|cfn|calls)=([^ @\n]+)", text, re.MULTILINE):
         if kind == "fn":
             caller = value
@@ -46,7 +48,8 @@ def totals(profile):
 def measure(server, port, folder):
     # Valgrind 3.19 cannot read the debug information of Swift's compiler.
     subprocess.run(["strip", "--strip-debug", "-o", folder / "moonraft", server], check=True)
-    command = "valgrind --quiet --tool=callgrind --compress-strings=no --callgrind-out-file={0}/profile {0}/moonraft".format(folder)
+    command = ("valgrind --quiet --tool=callgrind --compress-strings=no --separate-threads=yes --callgrind-out-file={0}/profile "
+               "{0}/moonraft").format(folder)
     with Cluster(command, port, flags=FLAGS) as cluster:
         def count(method, message, first):
             """One call at a time, so that no batch depends on timing."""
@@ -56,10 +59,12 @@ def measure(server, port, folder):
                     subprocess.run([*control, "--zero"], check=True, capture_output=True)
                 connection.call(method, message(b"/k/%08d" % number))
             subprocess.run([*control, "--dump"], check=True, capture_output=True)
-            (profile,) = folder.glob("profile.*")
-            found = {name: total / CALLS for name, total in totals(profile).items()}
-            profile.unlink()
-            return found
+            threads = []
+            for profile in folder.glob("profile.*"):
+                if MONITOR not in (text := profile.read_text()):
+                    threads.append(totals(text))
+                profile.unlink()
+            return {name: sum(thread[name] for thread in threads) / CALLS for name in threads[0]}
 
         connection = cluster.connect()
         costs = {"put": count("KV/Put", lambda key: put(key, VALUE), 0), "range": count("KV/Range", get, 0)}

@@ -477,3 +477,229 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#backups-are-missing
               summary: "a:2379 cannot make backups."
+
+  - name: MoonraftMemberSilent waits for 5m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_monitor_age_seconds{job="moonraft",instance="a:2379"}', values: '1x10 120x45'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: MoonraftMemberSilent, exp_alerts: []}
+      - eval_time: 20m
+        alertname: MoonraftMemberSilent
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-member-has-stalled
+              summary: "a:2379 has not examined itself for 2m 0s."
+
+  - name: MoonraftNotServing waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="not-serving"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftNotServing, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftNotServing
+        exp_alerts:
+          - exp_labels: {check: "not-serving", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-cluster-serves-no-clients-yet
+              summary: "a:2379 serves no clients, because its cluster is not ready."
+
+  - name: MoonraftEvenVoters waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="even-voters"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftEvenVoters, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftEvenVoters
+        exp_alerts:
+          - exp_labels: {check: "even-voters", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-number-of-voters-is-even
+              summary: "The cluster of a:2379 has an even number of voters."
+
+  - name: MoonraftVersionsDiffer waits for 6h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_version{job="moonraft",instance="a:2379",version="1.0.0"}', values: '1x410'}
+      - {series: 'moonraft_version{job="moonraft",instance="b:2379",version="1.1.0"}', values: '_x10 1x400'}
+    alert_rule_test:
+      - {eval_time: 369m, alertname: MoonraftVersionsDiffer, exp_alerts: []}
+      - eval_time: 375m
+        alertname: MoonraftVersionsDiffer
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              summary: "The members run different versions."
+
+  - name: MoonraftSettingsDiffer waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_settings_hash{job="moonraft",instance="a:2379"}', values: '7x110'}
+      - {series: 'moonraft_settings_hash{job="moonraft",instance="b:2379"}', values: '7x10 8x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftSettingsDiffer, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftSettingsDiffer
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              summary: "The members differ in a setting that should be the same on all."
+
+  - name: MoonraftDiskFilling waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="disk-filling"}', values: '0x10 1x50'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MoonraftDiskFilling, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftDiskFilling
+        exp_alerts:
+          - exp_labels: {check: "disk-filling", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
+              summary: "The disk of a:2379 is nearly full, or will be soon."
+
+  - name: MoonraftNeverCompacted waits for 2h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="never-compacted"}', values: '0x10 1x160'}
+    alert_rule_test:
+      - {eval_time: 129m, alertname: MoonraftNeverCompacted, exp_alerts: []}
+      - eval_time: 135m
+        alertname: MoonraftNeverCompacted
+        exp_alerts:
+          - exp_labels: {check: "never-compacted", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-history-is-never-compacted
+              summary: "Nobody compacts the history of a:2379."
+
+  - name: MoonraftCertificateExpired waits for 1m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="certificate-expired"}', values: '0x10 1x41'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: MoonraftCertificateExpired, exp_alerts: []}
+      - eval_time: 16m
+        alertname: MoonraftCertificateExpired
+        exp_alerts:
+          - exp_labels: {check: "certificate-expired", instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-certificate-expires
+              summary: "A certificate on a:2379 has expired."
+
+  - name: MoonraftOpenClientPort waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="open-client-port"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftOpenClientPort, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftOpenClientPort
+        exp_alerts:
+          - exp_labels: {check: "open-client-port", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
+              summary: "a:2379 serves other machines without authentication."
+
+  - name: MoonraftOpenPeerPort waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="open-peer-port"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftOpenPeerPort, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftOpenPeerPort
+        exp_alerts:
+          - exp_labels: {check: "open-peer-port", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
+              summary: "a:2379 accepts members without a certificate."
+
+  - name: MoonraftPluginSlow waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="plugin-slow"}', values: '0x10 1x50'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MoonraftPluginSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftPluginSlow
+        exp_alerts:
+          - exp_labels: {check: "plugin-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-plugin-is-slow
+              summary: "A plugin on a:2379 delays requests."
+
+  - name: MoonraftTracesLost waits for 15m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_tracing_spans_dropped_total{job="moonraft",instance="a:2379"}', values: '0x10 1+1x55'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: MoonraftTracesLost, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftTracesLost
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#traces-are-lost
+              summary: "a:2379 drops spans."
+
+  - name: MoonraftClientFloods waits for 5m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="client-floods"}', values: '0x10 1x45'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: MoonraftClientFloods, exp_alerts: []}
+      - eval_time: 20m
+        alertname: MoonraftClientFloods
+        exp_alerts:
+          - exp_labels: {check: "client-floods", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#one-client-causes-the-load
+              summary: "One client has multiplied the load of a:2379."
+
+  - name: MoonraftClientSlowed waits for 15m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="client-slowed"}', values: '0x10 1x55'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: MoonraftClientSlowed, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftClientSlowed
+        exp_alerts:
+          - exp_labels: {check: "client-slowed", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#one-client-causes-the-load
+              summary: "a:2379 delays or rejects the requests of a client."
+
+  - name: MoonraftWatcherStuck waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="watcher-stuck"}', values: '0x10 1x50'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MoonraftWatcherStuck, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftWatcherStuck
+        exp_alerts:
+          - exp_labels: {check: "watcher-stuck", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
+              summary: "A watcher on a:2379 does not catch up."
+
+  - name: MoonraftLoginsSlow waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="logins-slow"}', values: '0x10 1x50'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MoonraftLoginsSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftLoginsSlow
+        exp_alerts:
+          - exp_labels: {check: "logins-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              summary: "Logins on a:2379 take seconds."

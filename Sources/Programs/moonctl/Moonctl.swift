@@ -21,8 +21,10 @@ struct Moonctl: AsyncParsableCommand {
 
             EXIT CODES:
               0    success
-              1    the server rejected the request or did not respond in time; or the command or flag is unknown
-              2    the user could not be authenticated; or lease timetolive, list or keep-alive failed
+              1    the server rejected the request or did not respond in time; or the command or flag is unknown; \
+            or doctor has found something
+              2    the user could not be authenticated; or lease timetolive, list or keep-alive failed; \
+            or doctor cannot check the cluster
               3    the input of txn or import is invalid
               4    a flag has an unknown value, or the command does not support the output format
               5    the server ended a watch, or snapshot save failed

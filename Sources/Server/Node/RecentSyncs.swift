@@ -14,9 +14,13 @@ package final class RecentSyncs: Sendable {
     private let syncs = Mutex(Deque<Sync>(minimumCapacity: maxSyncs))
 
     func note(_ batches: [PersistBatch], during time: ClosedRange<Instant>) {
-        guard let first = batches.lazy.compactMap(\.entries.first?.index).min(),
-            let last = batches.lazy.compactMap(\.entries.last?.index).max()
-        else { return }
+        var first = LogIndex.max
+        var last = LogIndex.min
+        for batch in batches where !batch.entries.isEmpty {
+            first = min(first, batch.entries[0].index)
+            last = max(last, batch.entries[batch.entries.count - 1].index)
+        }
+        guard first <= last else { return }
         syncs.withLock { syncs in
             if syncs.count == Self.maxSyncs { syncs.removeFirst() }
             syncs.append(Sync(indexes: first...last, time: time))

@@ -361,7 +361,7 @@ def test_usage_leads_from_the_largest_prefix_to_a_kubernetes_object(production, 
         root.put(b"/registry/pods/default/web", b"x" * 300_000)
     root.put(b"/registry/pods/default/web", kubernetes_object("Pod", "default", "web"))
     show(console, "usage")
-    console.wait_text("2.6 MiB history", "#usage-tree li")
+    console.wait_text("2.7 MB history", "#usage-tree li")
     assert text(console, "#usage-tree a") == "/registry/"
     console.wait_text("Pod default/web", "#hottest tbody tr")
     assert "/registry/pods/" in paste(production, text(console, "#usage .command code"))

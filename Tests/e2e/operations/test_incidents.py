@@ -240,12 +240,21 @@ def test_a_lost_quorum_lets_an_administrator_see_diagnostics_and_no_key(cluster)
 def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_diagnosis(cluster, library):  # noqa: F811
     for member in cluster.members:
         member.env["LD_PRELOAD"] = str(library)
+
+    def ask_doctor(member):
+        return run([moonctl_binary(), *member.ctl_flags, "doctor"], check=False, timeout=60)
+
     leader = cluster.start().leader()
     first, second = (member for member in cluster.members if member is not leader)
-    with fault(first, "stall-member"), fault(second, "stall-member"):
-        eventually(lambda: "of the 3 voters have stalled" in run([moonctl_binary(), *leader.ctl_flags, "doctor"], check=False, timeout=60).stdout,
-                   PATIENCE)
-        assert "runs, but is not ready" in run([moonctl_binary(), *first.ctl_flags, "doctor"], check=False, timeout=60).stderr
+    # After a slow sync, a member syncs on the thread of its log. Otherwise its connections would hang too.
+    with fault(first, "slow-member"), fault(second, "slow-member"), leader.client() as client:
+        for member in (first, second):
+            client.put(b"/key")
+            with member.client() as reader:
+                reader.get(b"/key")
+        with fault(first, "stall-member"), fault(second, "stall-member"):
+            eventually(lambda: "of the 3 voters have stalled" in ask_doctor(leader).stdout, PATIENCE)
+            assert "runs, but is not ready" in ask_doctor(first).stderr
 
 
 # ------------------------------------------------------------------------------------------------------- other checks

@@ -22,7 +22,7 @@ final class RequestObserver {
     private static let maxSlowest = 5
     private static let minSlowest = TimeAmount.milliseconds(1)
     /// The slowest first. A call must take longer than the floor to be one of them.
-    private var slowest: [Moonraftpb_SlowCall] = []
+    private var slowest: [SlowCall] = []
     private var slowestFloor = RequestObserver.minSlowest
 
     /// - Parameter slowTime: requests that take longer are reported; `.never` turns reports off.
@@ -55,35 +55,16 @@ final class RequestObserver {
             slowest = []
             slowestFloor = Self.minSlowest
         }
-        return slowest
+        return slowest.map(\.message)
     }
 
-    private func keep(_ call: ServerCall, _ method: Method, _ elapsed: TimeAmount, key: [UInt8]) {
-        let took = Duration(elapsed)
-        // The rest of a read is the time in the store.
-        let rest = (
-            method == .range || method == .txn && call.steps[.replication] == .zero ? "read" : "other",
-            took - call.steps.total
-        )
-        let steps = CallStep.allCases.map { ($0.name, call.steps[$0]) } + [rest]
-        let slowCall = Moonraftpb_SlowCall.with {
-            $0.time = timeSince1970().wholeMilliseconds
-            $0.method = method.name
-            $0.user = call.client.user ?? ""
-            $0.peer = call.peer.description
-            $0.key = Data(key.prefix(Self.maxKeyBytes))
-            $0.code = call.code.name
-            $0.seconds = took.inSeconds
-            $0.steps = steps.filter { $0.1 > took / 20 }.sorted { $0.1 > $1.1 }.map { name, time in
-                .with {
-                    $0.name = name
-                    $0.seconds = time.inSeconds
-                }
-            }
-        }
-        slowest.insert(slowCall, at: slowest.firstIndex { $0.seconds < slowCall.seconds } ?? slowest.count)
-        guard slowest.count > Self.maxSlowest else { return }
-        slowestFloor = TimeAmount(.seconds(slowest.removeLast().seconds))
+    private func keep(_ call: ServerCall, _ method: Method, _ took: TimeAmount, key: [UInt8]) {
+        let kept = SlowCall(
+            endedAt: timeSince1970(), method: method, user: call.client.user, peer: call.peer, key: key,
+            code: call.code, took: took,
+            steps: call.steps)
+        slowest.insert(kept, at: slowest.firstIndex { $0.took < took } ?? slowest.count)
+        if slowest.count > Self.maxSlowest { slowestFloor = slowest.removeLast().took }
     }
 
     private func report(_ call: ServerCall, _ method: Method, _ took: TimeAmount, _ about: SlowRequest) {
@@ -94,5 +75,40 @@ final class RequestObserver {
         request.status = "\(call.code)"
         request.took = Duration(took)
         logEvent(.slowRequest(request))
+    }
+}
+
+/// One of the slowest calls. Most are soon displaced, so it becomes text only when it is taken.
+private struct SlowCall {
+    /// Since 1970.
+    let endedAt: Duration
+    let method: Method
+    let user: String?
+    let peer: PeerAddress
+    let key: [UInt8]
+    let code: RPCCode
+    let took: TimeAmount
+    let steps: CallSteps
+
+    var message: Moonraftpb_SlowCall {
+        let took = Duration(took)
+        // The rest of a read is the time in the store.
+        let isRead = method == .range || (method == .txn && steps[.replication] == .zero)
+        let all = CallStep.allCases.map { ($0.name, steps[$0]) } + [(isRead ? "read" : "other", took - steps.total)]
+        return .with {
+            $0.time = endedAt.wholeMilliseconds
+            $0.method = method.name
+            $0.user = user ?? ""
+            $0.peer = peer.description
+            $0.key = Data(key.prefix(RequestObserver.maxKeyBytes))
+            $0.code = code.name
+            $0.seconds = took.inSeconds
+            $0.steps = all.filter { $0.1 > took / 20 }.sorted { $0.1 > $1.1 }.map { name, time in
+                .with {
+                    $0.name = name
+                    $0.seconds = time.inSeconds
+                }
+            }
+        }
     }
 }

@@ -20,7 +20,7 @@ enum CallMetrics {
 
     private static func requests(_ durations: CallDurations, _ out: inout Exposition) {
         let name = "etcd_server_request_duration_seconds"
-        let rows = Method.allCases.filter { $0.flow == .unary }.flatMap { method in
+        let rows = Method.allCases.filter { $0.flow == .unary && durations.hasCalls($0.id) }.flatMap { method in
             [false, true].map { (method, $0, durations.doubling(method.id, isOK: $0)) }
         }
         family(name, "Response latency distribution in seconds for each type.", rows.map(\.2), &out)

@@ -84,7 +84,7 @@ struct ConsoleStatistics {
     private static func calls(
         _ method: Method, _ before: CallDurations, _ now: CallDurations
     ) -> Moonraftpb_ConsoleCalls? {
-        guard method.flow == .unary else { return nil }
+        guard method.flow == .unary, now.hasCalls(method.id) else { return nil }
         var calls = Moonraftpb_ConsoleCalls()
         var counts: [UInt64] = []
         var bounds: [Double] = []

@@ -64,7 +64,10 @@ extension Topic {
                 Check(
                     name: "member-down", severity: .warning,
                     advice:
-                        "Start it again with its data directory. If the directory is gone, replace the member.",
+                        """
+                        If it runs, its disk or its network hangs; see its page /readyz. Otherwise start it again with its \
+                        data directory, or replace it if that is gone.
+                        """,
                     command: "moonctl member list",
                     detector: .cluster { members in
                         members.filter { !$0.responds }.map { member in

@@ -48,8 +48,13 @@ extension ServerCall {
         return isOpen
     }
 
+    /// The events of a watch are charged in steps of this size, because each costs little else.
+    static let maxUnchargedBytes = 4096
+
     /// Adds to the load of the call's user, address and prefix.
-    func charge(_ load: Load) {
+    func charge(_ work: Load) {
+        var load = work
+        load.bytes &+= UInt64(exchange(&unchargedBytes, with: 0))
         let accounts = loop.accounts
         if client.user != nil { accounts.charge(load, to: client.account) }
         if let share = connection?.share ?? carriedShare { accounts.charge(load, to: share.address.account) }

@@ -65,6 +65,11 @@ package struct CallDurations: Sendable {
         package var isEmpty: Bool { counts.allSatisfy { $0 == 0 } }
     }
 
+    /// Whether a call of this method has ended. Most methods are never called, and their histograms need not be built.
+    package func hasCalls(_ method: MethodID) -> Bool {
+        cells.dropFirst(method.rawValue * 2 * Self.rowWidth).prefix(2 * Self.rowWidth).contains { $0 != 0 }
+    }
+
     /// The histogram with etcd's buckets.
     package func doubling(_ method: MethodID, isOK: Bool) -> Histogram {
         let row = row(method, isOK: isOK)

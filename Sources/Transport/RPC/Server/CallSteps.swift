@@ -13,7 +13,17 @@ package enum CallStep: Int, CaseIterable, Sendable {
     case replication
     case apply
 
-    package var name: String { self == .readIndex ? "read index" : "\(self)" }
+    package var name: String {
+        switch self {
+        case .queue: "queue"
+        case .plugins: "plugins"
+        case .audit: "audit"
+        case .readIndex: "read index"
+        case .sync: "sync"
+        case .replication: "replication"
+        case .apply: "apply"
+        }
+    }
 }
 
 /// Where the time of a call went, as far as its services have said so.

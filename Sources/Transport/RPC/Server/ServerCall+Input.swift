@@ -173,7 +173,7 @@ extension ServerCall {
         loop.statistics.messagesReceived[entry.method.rawValue] &+= 1
         loop.statistics.messageBytesIn &+= UInt64(message.count)
         if let unary = entry.unary {
-            requestBytes = message.count
+            unchargedBytes += message.count
             return unary(self, message)
         }
         charge(Load(requests: 1, bytes: UInt64(message.count)))

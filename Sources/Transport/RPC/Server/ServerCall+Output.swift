@@ -89,7 +89,8 @@ extension ServerCall {
         guard isOpen, entry != nil else { return false }
         loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)
-        charge(Load(bytes: UInt64(size)))
+        unchargedBytes += size
+        if unchargedBytes >= Self.maxUnchargedBytes { charge(Load()) }
         return true
     }
 

@@ -60,8 +60,8 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package internal(set) var client: Client
     /// The account of the prefix of its keys, if it has any.
     package var prefixAccount: LoadAccount?
-    /// The bytes of a unary request. They are charged at the end, when the user is known.
-    var requestBytes = 0
+    /// Bytes of messages that are charged later, together. The user of a request is not known when it arrives.
+    var unchargedBytes = 0
     package var steps = CallSteps()
     package var observer: (any CallObserver)?
     /// Whether the call's own credentials have been checked. Until then it has the client of its connection.
@@ -175,9 +175,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         let nanoseconds = (loop.now - arrivedAt).nanoseconds
         loop.statistics.durations.observe(
             method, isOK: code == .ok, nanoseconds: UInt64(max(0, nanoseconds)))
-        if entry.unary != nil {
-            charge(Load(requests: 1, bytes: UInt64(requestBytes), nanoseconds: UInt64(max(0, nanoseconds))))
-        }
+        charge(entry.unary == nil ? Load() : Load(requests: 1, nanoseconds: UInt64(max(0, nanoseconds))))
         observer.take()?.ended(self, with: code)
     }
 
@@ -222,7 +220,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         releaseHeldBytes()
         if bodyPermit != nil { bodyPermit = nil }
         prefixAccount = nil
-        requestBytes = 0
+        unchargedBytes = 0
         steps = CallSteps()
         observer = nil
         isIdentified = false
