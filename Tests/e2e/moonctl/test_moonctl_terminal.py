@@ -39,7 +39,7 @@ def moonctl(*arguments, check=True, env=None, stdin=None):
 def test_top_shows_the_members_and_what_they_do(cluster, whole):
     leader, (first, second) = cluster.wait_leader(), cluster.followers()
     # One endpoint is enough: each member lists the others.
-    with Terminal([moonctl_binary(), "--endpoints", first.address, "top", "--interval=300ms"]) as terminal:
+    with Terminal([moonctl_binary(), "--endpoints", first.address, "top", "--interval=300ms"], rows=60) as terminal:
         terminal.wait_for(r"3 of 3 members respond   leader %s" % leader.name)
         # Until it shows, because rates need two looks with puts between them.
         eventually(lambda: leader.client.put(b"top", b"x") and re.search(r"Put +[\d.]+ ", terminal.read()), 10)
@@ -55,6 +55,7 @@ def test_top_shows_the_members_and_what_they_do(cluster, whole):
         terminal.text = ""
         # One more screen of the old size may be on its way, and the last one may be incomplete.
         eventually(lambda: terminal.read().count(ESCAPE + "[H") >= 4, 10)
+        assert "more lines" in terminal.text
         screens = terminal.text.split(ESCAPE + "[H")[2:-1]
         for screen in screens:
             lines = re.sub(r"\x1b\[[\d;]*[A-Za-z]", "", screen).split("\r\n")

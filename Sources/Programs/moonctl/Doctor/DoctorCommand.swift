@@ -10,7 +10,7 @@ struct DoctorCommand: ClientCommand {
         commandName: "doctor", abstract: "Checks all members, and says what is wrong and what mends it.",
         discussion: """
             It needs an administrator, but no quorum. It exits with 1 if it finds a warning or worse, and with 2 if it \
-            cannot check the cluster.
+            cannot check the cluster or write the bundle.
 
             EXAMPLES:
               # What is wrong?
@@ -109,12 +109,12 @@ struct DoctorCommand: ClientCommand {
                 try Data(text.utf8).write(to: scratch.appending(path: "\(name)/\(file)"))
             }
         } catch {
-            throw CommandError(.error, "cannot write the bundle: \(error)")
+            throw CommandError(.badConnection, "cannot write the bundle: \(error)")
         }
         // tar takes a name with a colon for a file on another host, unless it begins with a directory.
         let words = ["tar", "-czf", path.hasPrefix("/") ? path : "./" + path, "-C", scratch.path, name]
         if let failure = await ChildProcess.run(words.map { Array($0.utf8) }, adding: []) {
-            throw CommandError(.error, "cannot write \(path) with tar: \(failure.reason)")
+            throw CommandError(.badConnection, "cannot write \(path) with tar: \(failure.reason)")
         }
     }
 

@@ -55,7 +55,7 @@ struct LoadReport {
                     "\(row.kind)", row.name.isEmpty ? "(others)" : Self.text(row.name),
                     Quantity.number(row.requestsPerSecond),
                     row.kind == .plugin ? "-" : Quantity.size(row.bytesPerSecond), Quantity.percent(row.busy),
-                    Self.command(row),
+                    command(row),
                 ]
             })
         lines += table(
@@ -77,16 +77,18 @@ struct LoadReport {
     }
 
     /// The command that shows the keys or the audit behind a row.
-    private static func command(_ row: Moonraftpb_LoadRow) -> String {
-        let name = text(row.name)
-        let isPlain =
-            name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.:/@".contains($0)) } && name.first != "-"
-        guard !name.isEmpty, isPlain else { return "" }
+    private func command(_ row: Moonraftpb_LoadRow) -> String {
+        var name = Self.text(row.name)
+        // An emergency session opens neither. Other names would need more than quotes.
+        guard diagnosis.session.isEmpty, !name.isEmpty, name.first != "-",
+            row.name.allSatisfy({ (0x20..<0x7F).contains($0) && $0 != UInt8(ascii: "'") })
+        else { return "" }
+        if !name.allSatisfy({ $0.isLetter || $0.isNumber || "-_.:/@".contains($0) }) { name = "'\(name)'" }
         return switch row.kind {
         case .user: "moonctl audit --by \(name)"
         case .address: "moonctl audit --address \(name)"
         case .prefix: "moonctl usage \(name)"
-        case .plugin: "moonctl audit --plugin \(name)"
+        case .plugin: "moonctl plugin status"
         case .UNRECOGNIZED: ""
         }
     }

@@ -75,6 +75,13 @@ struct TopCommand: ClientCommand {
                 lines.insert(
                     Palette.output.paint("moonctl top\(context)   q: quit   b: rank by   h: now or last hour", .faint),
                     at: 0)
+                if size.rows > 1, lines.count > size.rows {
+                    let hidden = lines.count - Int(size.rows) + 1
+                    lines =
+                        lines.dropLast(hidden) + [
+                            Palette.output.paint("\(hidden) more lines: moonctl top --once", .faint)
+                        ]
+                }
                 screen.draw(lines)
             }
             switch await screen.key(within: .milliseconds(100)) {

@@ -45,7 +45,7 @@ struct TopReport: Report {
         let findings = load?.diagnosis.findings ?? []
         lines += findings.prefix(Self.shownFindings).map { $0.headline(palette) }
         if !findings.isEmpty {
-            lines.append(palette.paint("moonctl doctor lists all findings, and says what to do", .faint))
+            lines.append(palette.paint("`moonctl doctor` lists all findings, and says what to do", .faint))
         }
         lines.append("")
         lines += Self.grid(
@@ -54,6 +54,7 @@ struct TopReport: Report {
                 "MEMORY", "SYNC",
             ],
             members.map { Self.row($0, palette) }, palette)
+        lines += load?.lines(palette) ?? []
         for (title, works, failures) in [("CALL", overview.calls, "FAIL/S"), ("PLUGIN", overview.hooks, "DENY/S")] {
             if works.isEmpty { continue }
             lines.append("")
@@ -76,7 +77,6 @@ struct TopReport: Report {
                     "\(Quantity.number(overview.slowCalls)) slow calls per second. The logs of the members name them",
                     .yellow))
         }
-        lines += load?.lines(palette) ?? []
         // etcd has no diagnosis, and a member that is down has its line above.
         if case .failure(let error) = diagnosis, error.code != .unimplemented, !error.mayLackQuorum {
             lines += ["", palette.paint("Findings and load are not shown: \(error.clientText)", .faint)]

@@ -93,7 +93,9 @@ final class DiagnosisService {
                     context.node.report(.note(.warning, text))
                     respond(to: request, wanted.request, session: sessions.begin(proof))
                 case .failure(let status):
-                    path.logDenial(request.call, .emergencyDiagnose, AuthName(wanted.name), rule: status.message)
+                    // The log limits its lines for each name, so a caller must not be able to make names up.
+                    let user = path.access.user(AuthName(wanted.name))?.name
+                    path.logDenial(request.call, .emergencyDiagnose, user, rule: status.message)
                     request.reject(status)
                 }
             }

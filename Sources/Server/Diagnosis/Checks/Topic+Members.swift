@@ -68,7 +68,7 @@ extension Topic {
                         If it runs, its disk or its network hangs; see its page /readyz. Otherwise start it again with its \
                         data directory, or replace it if that is gone.
                         """,
-                    command: "moonctl member list",
+                    command: "moonctl endpoint health --cluster",
                     detector: .cluster { members in
                         members.filter { !$0.responds }.map { member in
                             // A member publishes its name when it first starts.
@@ -320,7 +320,6 @@ extension Topic {
                 Check(
                     name: "settings-differ", severity: .warning,
                     advice: "Give all members the same value, and restart them one at a time.",
-                    command: "moonraft config",
                     detector: .cluster { members in
                         NodeConfiguration.clusterWideKeys.flatMap { key in
                             members.differences(in: "The setting \(key)") { $0.settings[key] }

@@ -14,7 +14,8 @@ extension Topic {
                     advice:
                         """
                         Find the program that shares the disk, or give the volume more IOPS. If this member \
-                        leads, move the leadership meanwhile.
+                        leads, move the leadership meanwhile; \
+                        it must be among the endpoints of that command.
                         """,
                     command: Check.moveLeader,
                     detector: .member { member in
