@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image test test-long test-upgrade test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster build package image release publish site check-workflows check-library test test-long test-upgrade test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -23,6 +23,23 @@ package:
 image:
 	scripts/install-deps.sh
 	scripts/image.sh
+
+# Everything that a release publishes, in dist/ (RELEASING.md): make release KEY=FINGERPRINT [REHEARSE=1]
+release:
+	scripts/release.sh $(if $(REHEARSE),--rehearse) $(KEY)
+
+publish:
+	scripts/publish.sh
+
+# A searchable site of docs/, in .build-site/site. It fails on a dead link.
+site:
+	"$$(scripts/venv.sh release)" scripts/build-site.py
+
+check-workflows:
+	scripts/check-workflows.sh
+
+check-library:
+	scripts/check-library.sh
 
 test:
 	scripts/install-deps.sh
@@ -108,4 +125,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist

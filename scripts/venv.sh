@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
 # Makes .build-venv hold what Tests/e2e/requirements.txt asks for, and prints its python.
+#
+#   venv.sh release   does the same for the tools of a release and of the site, in .build-venv-release
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 venv=.build-venv
 requirements=Tests/e2e/requirements.txt
+if [ "${1:-}" = release ]; then
+    venv=.build-venv-release
+    requirements=scripts/release-requirements.txt
+fi
 stamp="$venv/requirements.installed"
 if ! cmp -s "$requirements" "$stamp"; then
     [ -x "$venv/bin/python" ] || python3 -m venv "$venv" >&2

@@ -1,0 +1,24 @@
+name: Long tests
+on:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-long, fuzz, test-clients, test-parity, test-kubernetes]
+    runs-on: ubuntu-latest
+    container:
+      image: swift:6.3-bookworm
+      # Kubelets and the tests of faults need namespaces and mounts of their own.
+      options: --privileged
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: ./.github/actions/prepare
+      - run: make ${{ matrix.target }}

@@ -1,0 +1,26 @@
+name: Release
+on:
+  push:
+    tags: ["[0-9]+.[0-9]+.[0-9]+"]
+permissions:
+  contents: write
+  packages: write
+jobs:
+  release:
+    runs-on: ubuntu-latest
+    container: swift:6.3-bookworm
+    environment: release
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: ./.github/actions/prepare
+      - run: printenv SIGNING_KEY | gpg --batch --import
+        env:
+          SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
+      - run: make release KEY="$KEY"
+        env:
+          KEY: ${{ vars.SIGNING_KEY_FINGERPRINT }}
+      - run: make publish
+        env:
+          GH_TOKEN: ${{ github.token }}
