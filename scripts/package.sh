@@ -4,6 +4,8 @@
 #   package.sh              builds first
 #   package.sh --no-build   packs what was built last
 #
+#   MOONRAFT_MAINTAINER     `NAME <ADDRESS>` for the package
+#
 # The package is made with debhelper, which knows how Debian starts, upgrades and removes services. It packs finished
 # programs, because Debian has no Swift to build them.
 set -euo pipefail
@@ -24,6 +26,8 @@ source="$work/source"
 rm -rf "$source"
 mkdir -p "$source/config"
 cp -r deploy/debian "$source/debian"
+maintainer="${MOONRAFT_MAINTAINER:-$(sed -n 's/^Maintainer: //p' deploy/debian/control)}"
+MAINTAINER="$maintainer" awk '/^Maintainer: / { $0 = "Maintainer: " ENVIRON["MAINTAINER"] } 1' deploy/debian/control >"$source/debian/control"
 cp deploy/systemd/moonraft.service "$source/debian/"
 for unit in service timer; do
     cp "deploy/systemd/moonraft-backup.$unit" "$source/debian/moonraft.moonraft-backup.$unit"
@@ -44,7 +48,7 @@ for program in moonraft moonctl; do
     swift run "${generator[@]}" generate-manual "bin/$program" --output-directory "$source/manual/man" \
         --date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)"
     # With `-o default`, bash offers file names where the program has no suggestion.
-    "bin/$program" --generate-completion-script bash | sed 's/^complete /&-o default /' >"$source/manual/bash/$program"
+    "bin/$program" --generate-completion-script bash | sed '1{/^#!/d}; s/^complete /&-o default /' >"$source/manual/bash/$program"
     "bin/$program" --generate-completion-script zsh >"$source/manual/zsh/_$program"
     "bin/$program" --generate-completion-script fish >"$source/manual/fish/$program.fish"
 done
@@ -54,7 +58,7 @@ moonraft ($version) stable; urgency=medium
 
   * Changes are in CHANGELOG.md, and what to do about them in UPGRADING.md.
 
- -- Moonraft maintainers <moonraft@localhost>  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
+ -- $maintainer  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
 END
 
 (cd "$source" && dpkg-buildpackage --build=binary --no-sign --no-check-builddeps) >"$work/debhelper.log" 2>&1 || {

@@ -35,7 +35,9 @@ fi
 
 scripts/install-deps.sh
 scripts/install-deps.sh gnupg lintian python3-venv
-gpg --list-secret-keys -- "$key" >/dev/null
+# Whoever signs is the maintainer of the package.
+MOONRAFT_MAINTAINER="$(gpg --list-secret-keys --with-colons -- "$key" | awk -F: '$1 == "uid" && !seen++ { print $10 }')"
+export MOONRAFT_MAINTAINER
 helm="$(scripts/helm.sh 4)"
 python="$(scripts/venv.sh release)"
 

@@ -58,9 +58,7 @@ import Testing
             rules += topics.flatMap { topic in topic.checks.flatMap(\.alerts).map { Self.rule($0, topic) } }.joined(
                 separator: "\n")
         }
-        for path in ["deploy/prometheus/alerts.yml", "deploy/helm/moonraft/files/alerts.yml"] {
-            try expect(path, is: rules)
-        }
+        try expect("deploy/prometheus/alerts.yml", is: rules)
     }
 
     private static func rule(_ alert: Alert, _ topic: Topic) -> String {

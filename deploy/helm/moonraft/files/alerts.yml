@@ -1,3 +1,4 @@
+# Copied from deploy/prometheus by scripts/render-manifests.sh. Do not edit.
 # Alerts for a Moonraft cluster, for Prometheus' `rule_files`. `runbook_url` leads to what to do about each. Replace
 # `docs/operating/runbook.md` by an address if your team reads the runbook elsewhere. deploy/README.md shows how to install this file.
 #
