@@ -133,7 +133,11 @@ public final class TestMember: Sendable {
     /// Pauses the process. Its connections stay open and silent, as if its machine hung.
     public func freeze() async {
         process.withLock { $0?.isFrozen = true }
-        await signal(SIGSTOP)
+        guard let current = await signal(SIGSTOP), let id = await current.id.wait() ?? nil else { return }
+        // Its threads can still respond until all of them have stopped.
+        while current.end.value == nil, !hasStopped(id), !Task.isCancelled {
+            try? await Task.sleep(for: .milliseconds(1))
+        }
     }
 
     /// Lets a frozen process continue.
@@ -175,3 +179,9 @@ public final class TestMember: Sendable {
 
 /// Outside the class, whose method has the same name as the system call.
 private func sendSignal(_ process: pid_t, _ number: Int32) { kill(process, number) }
+
+/// Whether a child process has stopped or ended. It leaves that state for others to collect.
+private func hasStopped(_ id: pid_t) -> Bool {
+    var info = siginfo_t()
+    return waitid(P_PID, id_t(id), &info, WSTOPPED | WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_signo != 0
+}

@@ -202,11 +202,12 @@ def test_the_gateway_sends_large_ranges_and_transactions_in_parts(member):
 # ---- Shares ----
 
 def test_large_puts_beyond_the_memory_budget_wait_and_a_small_one_passes_them(member, noisy, steady):
-    puts = [noisy.future("KV.Put", timeout=PATIENCE, key=b"/noisy", value=MEGABYTE) for _ in range(60)]
+    # A put that waits holds its first window of 64 KiB. With this budget, a client may hold 42 of them.
+    puts = [noisy.future("KV.Put", timeout=PATIENCE, key=b"/noisy", value=MEGABYTE) for _ in range(40)]
     puts[0].result()
     passed = steady.put(b"/steady").header.revision
     revisions = [put.result().header.revision for put in puts]
-    assert sum(revision > passed for revision in revisions) >= 20
+    assert sum(revision > passed for revision in revisions) >= 10
     assert count_of(member, "moonraft_client_delays_total", client="user:noisy", **{"class": "large"}) > 0
 
 
