@@ -1,4 +1,4 @@
-// Who may manage plugins and see what other clients do (docs/operating/cluster.md, "Who may manage plugins").
+// Who may manage plugins and see what other clients do (docs/operating/plugins.md, "Who may manage plugins").
 //
 // The address of a client proves nothing: behind a proxy on the member's machine, every client is local. So it counts
 // only on a member that has no way to identify anybody.
