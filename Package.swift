@@ -233,7 +233,7 @@ let package = Package(
             name: "MoonraftDiagnosis",
             dependencies: [
                 "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftWire", deque,
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque,
             ],
             path: "Sources/Server/Diagnosis"),
         .target(
@@ -290,9 +290,9 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAuditView",
                 "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress",
-                "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser,
-                asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
+                "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics",
+                "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML", "MoonraftText",
+                "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
             swiftSettings: hotPathSettings),
@@ -519,11 +519,12 @@ var grpcTransport: Target.Dependency {
         name: "moonraft-fuzz",
         dependencies: [
             "Moonraft", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBlockingClient",
-            "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftHTTPClient", "MoonraftKVCodec",
-            "MoonraftMVCC", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
+            "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftFormats",
+            "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
+            "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",
             "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML",
-            "MoonraftText", "moonctl", logging, nio, nioEmbedded, nioHTTP1, nioPosix,
+            "MoonraftText", "MoonraftTracing", "MoonraftWire", "moonctl", logging, nio, nioEmbedded, nioHTTP1, nioPosix,
         ],
         path: "Tests/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [

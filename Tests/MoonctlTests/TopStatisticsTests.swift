@@ -72,7 +72,7 @@ import Testing
             lines.prefix(3) == [
                 "Cluster 1a revision 20 keys 12", "2 of 3 members respond leader m1, term 3", "Alarm: full",
             ])
-        #expect(lines.contains("m2 follower 2.5 9.0 kB 2.0 kB 20 % 11 (500 ms) 6 7 8 (9 events) 25 % 4.0 kB <4 ms"))
+        #expect(lines.contains("m2 follower 2.5 9.0 kB 2.0 kB 20 % 11 (500 ms) 6 7 8 (9 events) 25 % 4.0 kB 3 ms"))
         #expect(lines.last == "m3 down: no response yet")
     }
 
@@ -84,7 +84,7 @@ import Testing
             "{'ID':2,'name':'m2','endpoint':'b','role':'follower','error':'','version':'v','dbSize':9000,"
             + "'dbSizeInUse':2000,'dbSizeQuota':10000,'lag_entries':11,'lag_seconds':0.5,"
             + "'requests_per_second':2.5,'connections':6,'watchers':7,"
-            + "'slow_watchers':8,'pending_events':9,'cpu_cores':0.25,'memory_bytes':4000,'log_sync_p99_seconds':0.004}"
+            + "'slow_watchers':8,'pending_events':9,'cpu_cores':0.25,'memory_bytes':4000,'log_sync_p99_seconds':0.003}"
         #expect(json.contains(member))
         #expect(report.table().rows.contains(["m2", "follower", "2.5", "9.0 kB", "2.0 kB", "11", "7", ""]))
     }
@@ -117,13 +117,13 @@ import Testing
         let overview = ClusterOverview(["a": try history(1, "", metrics), "b": try history(2, "", metrics)])
         #expect(
             lines(overview).suffix(8) == [
-                "CALL PER S MEAN 99 % FAIL/S BUSY", "Txn 1000 2 ms <4 ms 1000 200 %", "Range 4000 0.1 ms <4 ms 0 50 %",
+                "CALL PER S MEAN 99 % FAIL/S BUSY", "Txn 1000 2 ms 3 ms 1000 200 %", "Range 4000 0.1 ms 3 ms 0 50 %",
                 "",
-                "PLUGIN PER S MEAN 99 % DENY/S BUSY", "p 2000 50 µs <4 ms 3 10 %", "",
+                "PLUGIN PER S MEAN 99 % DENY/S BUSY", "p 2000 50 µs 3 ms 3 10 %", "",
                 "7 slow calls per second. The logs of the members name them",
             ])
         let txn =
-            #"{"name":"Txn","per_second":1000.0,"mean_seconds":0.002,"p99_seconds":0.004,"failures_per_second":1000.0}"#
+            #"{"name":"Txn","per_second":1000.0,"mean_seconds":0.002,"p99_seconds":0.003,"failures_per_second":1000.0}"#
         #expect(TopReport(overview: overview).json(OutputStyle()).text.contains(#""calls":["# + txn))
     }
 

@@ -76,7 +76,7 @@ struct TopTests {
         #expect(overview.members[1].lagEntries == 40 && overview.members[1].lagSeconds == 7.5)
         #expect(overview.members[2].failure == "Connection refused")
         let puts = try #require(overview.calls.first)
-        #expect(puts.name == "Put" && puts.perSecond == 50 && puts.slowSeconds == 0.064)
+        #expect(puts.name == "Put" && puts.perSecond == 50 && abs(puts.slowSeconds - 0.0577) < 1e-9)
         #expect(abs(puts.meanSeconds - 0.0059) < 1e-9)
 
         let lines = TopReport(overview: overview).lines(.plain)
@@ -84,7 +84,7 @@ struct TopTests {
         #expect(lines[1] == "2 of 3 members respond   leader m1, term 3")
         #expect(lines.contains { $0.hasPrefix("m2") && $0.contains("40 (7.5 s)") && $0.contains("50 %") })
         #expect(lines.contains("m3      down: Connection refused"))
-        #expect(lines.contains { $0.hasPrefix("Put") && $0.contains("5.9 ms  <64 ms") })
+        #expect(lines.contains { $0.hasPrefix("Put") && $0.contains("5.9 ms  58 ms") })
     }
 
     @Test func aRestartedMemberCountsFromTheBeginning() {
@@ -92,6 +92,21 @@ struct TopTests {
         let member = history(
             sample(1, leader: 1, at: 0, "grpc_server_msg_received_total 5000"), sample(1, leader: 1, at: 2, new))
         #expect(member.rate("grpc_server_msg_received_total") == 15)
+    }
+
+    @Test func theCallsOfARestartedMemberAreShown() {
+        let member = history(
+            sample(1, leader: 1, at: 0, requests(5000, 0)), sample(1, leader: 1, at: 2, requests(30, 0)))
+        #expect(ClusterOverview(["a": member]).calls.map(\.perSecond) == [15])
+    }
+
+    @Test func membersWithDifferentBucketsAreAddedUp() {
+        let finer = requests(0, 100).replacing("0.064", with: "0.032")
+        let overview = ClusterOverview([
+            "a": history(sample(1, leader: 1, at: 0, ""), sample(1, leader: 1, at: 2, requests(100, 0))),
+            "b": history(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, finer)),
+        ])
+        #expect(overview.calls.map(\.perSecond) == [100] && overview.calls.allSatisfy { $0.slowSeconds > 0.03 })
     }
 
     @Test func nobodyResponds() {

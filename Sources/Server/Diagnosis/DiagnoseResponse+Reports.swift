@@ -57,7 +57,7 @@ extension Moonraftpb_DiagnoseResponse {
                 all.append(finding)
             }
         }
-        if all.contains(where: { $0.check == "no-quorum" }) { all.removeAll { $0.check == "no-leader" } }
+        if all.showNoQuorum { all.removeAll { $0.check == "no-leader" } }
         for index in all.indices where all[index].command == Check.moveLeader {
             all[index].command = commandToMoveLeader(from: all[index].members, members, findings: all)
         }

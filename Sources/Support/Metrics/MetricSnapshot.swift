@@ -35,13 +35,21 @@ package struct MetricSnapshot: Sendable {
             return count == 0 ? nil : bounds.last
         }
 
-        /// Both must have the same bounds.
+        /// The values of both. Members of different releases may have different bounds; a bucket of `right` then counts
+        /// in the bucket of `left` that holds its upper bound.
         package static func + (left: Self, right: Self) -> Self {
-            Self(bounds: left.bounds, counts: zip(left.counts, right.counts).map(&+), sum: left.sum + right.sum)
+            var total = left
+            total.sum += right.sum
+            var index = 0
+            for (bound, count) in zip(right.bounds + [.infinity], right.counts) {
+                while index < left.bounds.count, left.bounds[index] < bound { index += 1 }
+                total.counts[index] &+= count
+            }
+            return total
         }
 
         /// What was counted after `old`. A histogram that has begun again counts from zero.
-        fileprivate func increase(since old: Self?) -> Self {
+        package func increase(since old: Self?) -> Self {
             guard let old, old.bounds == bounds, zip(counts, old.counts).allSatisfy(>=) else { return self }
             return Self(bounds: bounds, counts: zip(counts, old.counts).map(-), sum: max(0, sum - old.sum))
         }

@@ -31,7 +31,7 @@ actor DiagnosisClient {
             do {
                 let response = try await diagnose(request, at: index)
                 sessions[index] = response.session
-                guard response.findings.contains(where: { $0.check == "no-quorum" }) else {
+                guard response.findings.showNoQuorum else {
                     preferred = index
                     return response
                 }

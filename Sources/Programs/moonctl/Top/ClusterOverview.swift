@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftBase
+import MoonraftMetrics
 import MoonraftWire
 
 /// What `top` shows: the statistics of a cluster, computed from the responses of its members.
@@ -36,7 +37,7 @@ struct ClusterOverview: Sendable {
         /// 1 is one core.
         var processor: Double?
         var memoryBytes: UInt64?
-        /// 99 % of the syncs of its log took at most this many seconds.
+        /// The 99th percentile of the syncs of its log.
         var syncSeconds: Double?
         var areBackupsFailing = false
     }
@@ -56,7 +57,7 @@ struct ClusterOverview: Sendable {
         let perSecond: Double
         /// 0 if the members do not measure it.
         let meanSeconds: Double
-        /// 99 % took at most this long.
+        /// The 99th percentile.
         let slowSeconds: Double
         let failuresPerSecond: Double
         /// Seconds of work in each second: what to look at first.
@@ -150,7 +151,7 @@ struct ClusterOverview: Sendable {
         member.pendingEvents = metrics.count("etcd_debugging_mvcc_pending_events_total")
         member.processor = history.rate("process_cpu_seconds_total")
         member.memoryBytes = metrics.count("process_resident_memory_bytes")
-        member.syncSeconds = history.spread("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99)
+        member.syncSeconds = history.histogram("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99)
         return member
     }
 
@@ -204,24 +205,18 @@ struct ClusterOverview: Sendable {
         _ histories: [MemberHistory], _ name: String, by label: String,
         failures: (MemberHistory, String) -> Double?
     ) -> [Work] {
-        var spreads: [String: (spread: HistogramDelta, perSecond: Double)] = [:]
+        var durations: [String: MetricSnapshot.Histogram] = [:]
+        var rates: [String: Double] = [:]
         for history in histories {
             guard let seconds = history.seconds else { continue }
-            for (kind, spread) in history.spreads(name, by: label) {
-                let rate = spread.count / seconds
-                if let known = spreads[kind] {
-                    var sum = known.spread
-                    sum.add(spread)
-                    spreads[kind] = (sum, known.perSecond + rate)
-                } else {
-                    spreads[kind] = (spread, rate)
-                }
-            }
+            let histograms = history.histograms(name, by: label)
+            durations.merge(histograms, uniquingKeysWith: +)
+            rates.merge(histograms.mapValues { Double($0.count) / seconds }, uniquingKeysWith: +)
         }
-        return spreads.map { kind, known in
+        return durations.map { kind, histogram in
             Work(
-                name: kind, perSecond: known.perSecond, meanSeconds: known.spread.mean ?? 0,
-                slowSeconds: known.spread.quantile(0.99) ?? 0,
+                name: kind, perSecond: rates[kind] ?? 0, meanSeconds: histogram.mean,
+                slowSeconds: histogram.quantile(0.99) ?? 0,
                 failuresPerSecond: histories.reduce(0) { $0 + (failures($1, kind) ?? 0) })
         }.sorted { ($0.load, $1.name) > ($1.load, $0.name) }
     }

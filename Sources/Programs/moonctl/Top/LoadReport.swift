@@ -78,12 +78,11 @@ struct LoadReport {
 
     /// The command that shows the keys or the audit behind a row.
     private func command(_ row: Moonraftpb_LoadRow) -> String {
-        var name = Self.text(row.name)
         // An emergency session opens neither. Other names would need more than quotes.
-        guard diagnosis.session.isEmpty, !name.isEmpty, name.first != "-",
-            row.name.allSatisfy({ (0x20..<0x7F).contains($0) && $0 != UInt8(ascii: "'") })
+        guard diagnosis.session.isEmpty, let first = row.name.first, first != UInt8(ascii: "-"),
+            row.name.allSatisfy((0x20..<0x7F).contains)
         else { return "" }
-        if !name.allSatisfy({ $0.isLetter || $0.isNumber || "-_.:/@".contains($0) }) { name = "'\(name)'" }
+        let name = ShellWord.quoted(Self.text(row.name))
         return switch row.kind {
         case .user: "moonctl audit --by \(name)"
         case .address: "moonctl audit --address \(name)"

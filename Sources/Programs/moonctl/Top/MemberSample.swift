@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftMetrics
 import MoonraftWire
 
 /// What one member reports about itself at one time.
@@ -70,17 +71,17 @@ struct MemberHistory: Sendable {
         return (new >= old ? new - old : new) / pages.seconds
     }
 
-    /// Calls of each kind and how long they took. The kinds are the values of a label.
-    func spreads(_ name: String, by label: String) -> [String: HistogramDelta] {
-        guard let pages else { return [:] }
-        let kinds = Set(pages.new[name + "_count"].compactMap { $0.labels[label] })
-        return Dictionary(
-            uniqueKeysWithValues: kinds.map { ($0, HistogramDelta(name, [label: $0], in: pages.new, since: pages.old)) }
-        ).filter { $0.value.count > 0 }
+    /// What a histogram has counted, for each value of a label. Values without a count are left out.
+    func histograms(_ name: String, by label: String) -> [String: MetricSnapshot.Histogram] {
+        var histograms: [String: MetricSnapshot.Histogram] = [:]
+        for value in Set(pages?.new[name + "_count"].compactMap { $0.labels[label] } ?? []) {
+            histograms[value] = histogram(name, [label: value])
+        }
+        return histograms.filter { $0.value.count > 0 }
     }
 
-    func spread(_ name: String) -> HistogramDelta? {
-        pages.map { HistogramDelta(name, in: $0.new, since: $0.old) }
+    func histogram(_ name: String, _ labels: [String: String] = [:]) -> MetricSnapshot.Histogram? {
+        pages.map { $0.new.histogram(name, labels).increase(since: $0.old.histogram(name, labels)) }
     }
 
     var seconds: Double? { pages?.seconds }

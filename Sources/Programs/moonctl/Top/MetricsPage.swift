@@ -1,3 +1,5 @@
+import MoonraftMetrics
+
 /// The series of a `/metrics` page, in the text format of Prometheus.
 struct MetricsPage: Sendable {
     struct Series: Sendable, Equatable {
@@ -27,6 +29,23 @@ struct MetricsPage: Sendable {
     /// The sum as a whole number. Nil also if it cannot be one.
     func count(_ name: String) -> UInt64? { sum(name).flatMap { UInt64(exactly: $0.rounded()) } }
 
+    /// The sum of the series of a histogram that have these labels.
+    func histogram(_ name: String, _ labels: [String: String] = [:]) -> MetricSnapshot.Histogram {
+        func matching(_ suffix: String) -> [Series] {
+            self[name + suffix].filter { series in labels.allSatisfy { series.labels[$0.key] == $0.value } }
+        }
+        var cumulative: [Double: UInt64] = [.infinity: 0]
+        for series in matching("_bucket") {
+            guard let bound = series.labels["le"].flatMap(Double.init), !bound.isNaN else { continue }
+            cumulative[bound, default: 0] &+= UInt64(exactly: series.value.rounded()) ?? 0
+        }
+        let buckets = cumulative.sorted { $0.key < $1.key }
+        let totals = buckets.map(\.value)
+        return MetricSnapshot.Histogram(
+            bounds: buckets.dropLast().map(\.key), counts: zip(totals, [0] + totals).map { $0 - min($0, $1) },
+            sum: matching("_sum").reduce(0) { $0 + $1.value })
+    }
+
     /// Reads `{a="b",…} 1.5`, or only the number.
     private static func series(_ line: ArraySlice<UInt8>) -> Series? {
         var rest = line
@@ -48,42 +67,5 @@ struct MetricsPage: Sendable {
         guard let text = words.first, let value = Double(String(decoding: text, as: UTF8.self)) else { return nil }
         series.value = value
         return series
-    }
-}
-
-/// The difference between two histograms of durations: what happened in between.
-struct HistogramDelta: Sendable, Equatable {
-    /// Calls up to each bound, in seconds.
-    private(set) var buckets: [Double: Double] = [:]
-    private(set) var count = 0.0
-    private(set) var seconds = 0.0
-
-    /// - Parameter labels: the labels that a series must have.
-    init(_ name: String, _ labels: [String: String] = [:], in new: MetricsPage, since old: MetricsPage) {
-        for (page, sign) in [(new, 1.0), (old, -1.0)] {
-            func matching(_ suffix: String) -> [MetricsPage.Series] {
-                page[name + suffix].filter { series in labels.allSatisfy { series.labels[$0.key] == $0.value } }
-            }
-            for series in matching("_bucket") {
-                guard let bound = series.labels["le"].flatMap(Double.init) else { continue }
-                buckets[bound, default: 0] += sign * series.value
-            }
-            count += sign * matching("_count").reduce(0) { $0 + $1.value }
-            seconds += sign * matching("_sum").reduce(0) { $0 + $1.value }
-        }
-    }
-
-    mutating func add(_ other: HistogramDelta) {
-        buckets.merge(other.buckets, uniquingKeysWith: +)
-        count += other.count
-        seconds += other.seconds
-    }
-
-    var mean: Double? { count > 0 ? seconds / count : nil }
-
-    /// The bound below which this share of the calls ended; nil without calls. Infinite if the last bucket has it.
-    func quantile(_ share: Double) -> Double? {
-        if count <= 0 { return nil }
-        return buckets.sorted { $0.key < $1.key }.first { $0.value >= share * count }?.key
     }
 }

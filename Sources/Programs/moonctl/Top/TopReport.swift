@@ -64,7 +64,7 @@ struct TopReport: Report {
                     [
                         Cell(work.name), Cell(Quantity.number(work.perSecond)),
                         Cell(work.slowSeconds > 0 ? Quantity.latency(work.meanSeconds) : nil),
-                        Cell(work.slowSeconds > 0 ? "<" + Quantity.latency(work.slowSeconds) : nil),
+                        Cell(work.slowSeconds > 0 ? Quantity.latency(work.slowSeconds) : nil),
                         Cell(Quantity.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
                         Cell(work.slowSeconds > 0 ? Quantity.percent(work.load) : nil),
                     ]
@@ -122,7 +122,7 @@ struct TopReport: Report {
             Cell(member.watchers.map { "\($0)" }), Cell(behind, (member.slowWatchers ?? 0) > 0 ? .yellow : nil),
             Cell(member.processor.map(Quantity.percent)),
             Cell(member.memoryBytes.map(ByteSize.text)),
-            Cell(member.syncSeconds.map { "<" + Quantity.latency($0) }),
+            Cell(member.syncSeconds.map(Quantity.latency)),
         ]
     }
 

@@ -118,10 +118,3 @@ extension [String] {
     /// `a`, `a and b`, `a, b and c`
     var listed: String { count < 2 ? joined() : dropLast().joined(separator: ", ") + " and " + self[count - 1] }
 }
-
-/// A word for a shell.
-func quoted(_ word: String) -> String {
-    let isPlain =
-        !word.isEmpty && word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.:/@".contains($0)) }
-    return isPlain ? word : "'" + word.replacing("'", with: #"'\''"#) + "'"
-}

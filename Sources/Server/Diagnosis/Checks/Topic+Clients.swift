@@ -1,5 +1,6 @@
 import Foundation
 import MoonraftProgress
+import MoonraftText
 
 // The checks of clients and their requests.
 
@@ -204,7 +205,7 @@ extension MemberRecord {
 extension Flood {
     fileprivate func symptom(isAudited: Bool) -> Symptom {
         let rates = "\(Quantity.whole(requests)) requests and \(Quantity.size(bytes)) a second"
-        let name = quoted(String(decoding: subject.name, as: UTF8.self))
+        let name = ShellWord.quoted(String(decoding: subject.name, as: UTF8.self))
         let filter = subject.kind == .user ? "--by" : "--address"
         return Symptom(
             "The \(subject.text) floods the member with \(rates). That is \(Quantity.percent(share)) of its load.",

@@ -11,7 +11,7 @@ extension Topic {
             signs: ["etcdNoLeader", "etcdInsufficientMembers", "`etcdserver: no leader`"],
             checks: [
                 Check(
-                    name: "no-quorum", severity: .critical,
+                    name: Moonraftpb_Finding.noQuorum, severity: .critical,
                     advice:
                         """
                         Start the members that are down; nothing is lost while they are away. If they run, they may have a \

@@ -1,0 +1,9 @@
+extension Moonraftpb_Finding {
+    /// The one check on which programs act: `moonctl` then looks for a member that has a quorum.
+    package static let noQuorum = "no-quorum"
+}
+
+extension [Moonraftpb_Finding] {
+    /// Whether the member that has made these findings cannot reach a majority of the voters.
+    package var showNoQuorum: Bool { contains { $0.check == Element.noQuorum } }
+}
