@@ -518,7 +518,8 @@ var grpcTransport: Target.Dependency {
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "Moonraft", "MoonraftAPI", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBlockingClient",
+            "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView", "MoonraftBackup",
+            "MoonraftBase", "MoonraftBlockingClient",
             "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftFormats",
             "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
             "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",

@@ -8,11 +8,12 @@ import re
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS, WORK, CONFIGURATION = ROOT / "docs", ROOT / ".build-site", ROOT / "zensical.toml"
+#: The address of the repository stands only in the README, where the users of the library need it.
+ADDRESS = re.compile(r'\.package\(url: "([^"]+)"')
 #: A block or a span of code, which stays as it is, or else the target of a link.
 LINK = re.compile(r"^```.*?^```|`[^`\n]*`|\]\((\.\./[^)\s]*)\)", re.M | re.S)
 
@@ -31,10 +32,11 @@ def with_links_to_repository(page, repository):
 
 
 def main():
-    repository = tomllib.loads(CONFIGURATION.read_text())["project"]["repo_url"]
+    repository = ADDRESS.search((ROOT / "README.md").read_text(encoding="utf-8"))[1]
     shutil.rmtree(WORK, ignore_errors=True)
     shutil.copytree(DOCS, WORK / "docs")
-    shutil.copy(CONFIGURATION, WORK)
+    settings = CONFIGURATION.read_text().replace("[project]\n", '[project]\nrepo_url = "%s"\n' % repository)
+    (WORK / CONFIGURATION.name).write_text(settings)
     for page in DOCS.rglob("*.md"):
         (WORK / page.relative_to(ROOT)).write_text(with_links_to_repository(page, repository), encoding="utf-8")
     sys.exit(subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=WORK).returncode)

@@ -1,16 +1,18 @@
 #!/usr/bin/env bash
 # Runs every member that a file lists, in the foreground, on this machine. Ctrl-C stops them all; their data stay.
 #
-#   CONFIG   the file (default config/cluster.toml)
-#   DATA     directory for data and logs (default .cluster)
-#   SERVER   the program (default bin/moonraft)
+#   CONFIG   the file (default config/cluster.toml beside this script's directory)
+#   DATA     directory for data and logs (default .cluster in the working directory)
+#   SERVER   the program (default bin/moonraft beside this script's directory, or else moonraft in the PATH)
 #
 # Arguments go to every member: scripts/cluster.sh --log-level debug
 set -euo pipefail
-cd "$(dirname "$0")/.."
 
-config="$(realpath "${CONFIG:-config/cluster.toml}")"
-server="$(realpath "${SERVER:-bin/moonraft}")"
+# The repository, the unpacked archive, or /usr/share/moonraft.
+root="$(realpath "$(dirname "$0")/..")"
+config="$(realpath "${CONFIG:-$root/config/cluster.toml}")"
+server="${SERVER:-$(PATH="$root/bin:$PATH" command -v moonraft)}" || { echo "there is no moonraft; run make build" >&2; exit 1; }
+server="$(realpath "$server")"
 data="${DATA:-.cluster}"
 mkdir -p "$data"
 cd "$data"
@@ -36,7 +38,7 @@ while read -r name urls; do
     echo "$name  clients $urls  log $data/$name.log  process $!"
 done <<<"$members"
 echo "endpoints: $endpoints"
-echo "try: bin/moonctl --endpoints $endpoints endpoint status -w table"
+echo "try: moonctl --endpoints $endpoints endpoint status -w table"
 echo "Ctrl-C stops all members."
 
 # The first member that ends by itself is worth a word; the others go on, as a cluster should.

@@ -24,13 +24,22 @@ trap 'rm -rf "$TMPDIR"' EXIT
 export TMPDIR ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32:malloc_context_size=5 UBSAN_OPTIONS=print_stacktrace=1
 export SWIFT_BACKTRACE=enable=no TIMEFORMAT='%0U s user, %0S s system'
 
+run_for_cpu_time() {
+    "$@" &
+    local process=$!
+    while used="$(ps -o cputimes= -p $process)" && [ "$used" -lt "$seconds" ]; do sleep 1; done
+    kill -USR1 $process 2>/dev/null
+    wait $process
+}
+
 status=0
 for name in ${fuzzers:-$(.build-fuzz/moonraft-fuzz)}; do
     mkdir -p ".build-fuzz/corpus/$name" .build-fuzz/finds
     log=".build-fuzz/$name.log"
-    if { time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -max_total_time="$seconds" -timeout=30 \
+    # The limit is CPU time, so a busy machine does not shorten the run. libFuzzer ends in good order at SIGUSR1.
+    if { time run_for_cpu_time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -timeout=30 \
         -dict=Tests/fuzz/extremes.dict -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
-        echo "$name: nothing found; $(awk '$2 == "DONE" { print substr($1, 2) " inputs, " $4 " edges" }' "$log"), $(tail -1 "$log")"
+        echo "$name: nothing found; $(awk '$3 == "cov:" { found = substr($1, 2) " inputs, " $4 " edges" } END { print found }' "$log"), $(tail -1 "$log")"
     else
         echo "$name: FAILED, see $log"
         grep -E 'Fatal error|Precondition|runtime error|^SUMMARY|rejects seed|Test unit written' "$log" || true

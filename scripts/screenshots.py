@@ -9,8 +9,10 @@ It needs the programs in bin/, and the Python of .build-venv.
 
 import argparse
 import json
+import math
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -64,6 +66,16 @@ def fill(tour):
     tour.ctl(login, "plugin", "activate")
 
 
+def serve(tour, seconds):
+    """Reads and writes at a rate that rises and falls, so that the overview has a history to draw."""
+    with sign_in(tour.address, "alice") as alice:
+        for step in range(seconds * 10):
+            for number in range(round(6 + 4 * math.sin(step / 150))):
+                alice.get(KEY.encode())
+                alice.put(b"/prod/search/shards/%d" % number, b"%d" % step)
+            time.sleep(0.1)
+
+
 def editor(page):
     page.run("location.hash = '#keys/key/%s'" % b64(KEY))
     page.wait_text("by alice", "#key-body")
@@ -80,7 +92,8 @@ def view(name, content):
     return show
 
 
-VIEWS = {"editor": editor, "usage": view("usage", "Lease shop/"), "plugins": view("plugins", "by root"),
+VIEWS = {"overview": view("overview", "n3"), "editor": editor,
+         "usage": view("usage", "Lease shop/"), "plugins": view("plugins", "by root"),
          "audit": view("audit", "newest first"), "users": view("users", "/prod/"), "activity": view("activity", "guard")}
 
 
@@ -107,6 +120,8 @@ def main():
         if not directory:
             for name in ("editor", "usage"):
                 take(name, ROOT / "docs/images" / (name + ".png"), 1280, 860, False)
+            serve(tour, 240)
+            take("overview", ROOT / "docs/images/overview.png", 1280, 860, False)
             return
         for name in VIEWS:
             for width, height in ((400, 1800), (1400, 1000)):

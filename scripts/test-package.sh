@@ -110,6 +110,19 @@ here moonraft check --config /etc/moonraft/moonraft.toml
 sed 's/^#\([a-z[]\)/\1/' "$root/etc/moonraft/moonraft.toml" >"$root/tmp/everything.toml"
 here moonraft check --config /tmp/everything.toml
 
+say "the tour of the README, by a user without privileges"
+{
+    echo 'cd "$(mktemp -d)"; /usr/share/moonraft/scripts/cluster.sh >/dev/null & trap "kill $!; wait" EXIT'
+    echo 'until moonctl --endpoints 127.0.0.1:12379 endpoint health --cluster >/dev/null 2>&1; do sleep 0.2; done'
+    sed -n '/^```sh/,/^```$/{/^```/!p}' README.md
+} >"$root/tmp/tour.sh"
+begun=$SECONDS
+inside timeout 120 chroot --userspec=nobody "$root" env HOME=/tmp bash /tmp/tour.sh >"$work/tour.log" 2>&1 || true
+for printed in 'frozen until Monday' 'Undid 1 of 1 keys'; do
+    grep -q "$printed" "$work/tour.log" || { cat "$work/tour.log"; fail "the tour does not print: $printed"; }
+done
+echo "the commands of the tour: $((SECONDS - begun)) s"
+
 say "the crontab line of the documents, by cron"
 line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/operating/disaster-recovery.md)"
 [ -n "$line" ] || fail "docs/operating/disaster-recovery.md has no crontab line"

@@ -1,6 +1,7 @@
 // What operators write.
 
 import Moonraft
+import MoonraftAccounts
 import MoonraftAuditView
 import MoonraftSettings
 import MoonraftTOML
@@ -12,7 +13,17 @@ import MoonraftText
 @testable import MoonraftPluginTools
 @testable import moonctl
 
-func configurationHarnesses() -> [Harness] {
+func configurationHarnesses() throws -> [Harness] {
+    let usersFile = try emptyDirectory("users") + "/users.toml"
+    let users = """
+        [[role]]
+        name = "r"
+        permissions = [{ prefix = "a", access = "read" }]
+        [[user]]
+        name = "u"
+        password-variable = "P"
+        roles = ["r"]
+        """
     let toml = #"""
         a."b c" = [1, -2.5e3, 0x1F, true, 'x', "\u00e9\n", 1979-05-27T07:32:00Z, { d = inf }] # note
         [[t.u]]
@@ -60,6 +71,10 @@ func configurationHarnesses() -> [Harness] {
             _ = BindingText.merge(tables, changes: tables, packages: [("p", 1)])
             _ = try PluginBinding.parse(
                 (TOMLDocument.parse(text: text, file: "file")["plugin"]?.array ?? []).compactMap(\.table))
+        },
+        Harness("users", seeds: [bytes(users)]) { input in
+            try write(input, to: usersFile)
+            _ = try Accounts(file: usersFile, environment: ["P": "p"])
         },
         Harness("contexts", texts: [""]) { _ = try ContextFile(text: $0, path: "file") },
         Harness("URLs", texts: ["https://[::1]:2379", "a=http://b:1,c=unix://d:2", "http://a/b?c"]) { text in

@@ -25,7 +25,8 @@ struct Harness {
         [
             "http": httpHarnesses, "ports": { try clientHarnesses() + [peerHarness()] }, "messages": messageHarnesses,
             "commands": commandHarnesses,
-            "storage": storageHarnesses, "configuration": configurationHarnesses, "text": textHarnesses,
+            "storage": storageHarnesses, "archive": archiveHarnesses, "configuration": configurationHarnesses,
+            "text": textHarnesses,
             "lua": luaHarnesses,
         ]
     }

@@ -1,9 +1,11 @@
 // Binary messages from clients, members and name servers.
 
 import MoonraftDNS
+import MoonraftDiagnosis
 import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftStateMachine
+import MoonraftWire
 import NIOCore
 
 @testable import MoonraftAPI
@@ -42,6 +44,15 @@ func messageHarnesses() throws -> [Harness] {
         0, 1, 0x81, 0x80, 0, 0, 0, 1, 0, 0, 0, 0, 1, 0x61, 0, 0, 33, 0, 1, 0, 0, 0, 9, 0, 8, 0, 1, 0, 1, 9, 0x4B, 0xC0,
         12,
     ]
+    let report = try Moonraftpb_DiagnosisReport(
+        textFormatString: """
+            member { ID: 1 name: 'a' responds: true state { leader: 1 } figures { time: 5 } gauges { key: 'b' value: 1 } }
+            findings { check: 'no-leader' text: 'c' }
+            observations {
+              now { rows { name: 'd' requests_per_second: 1 busy: 0.5 } slowest { time: 5 seconds: 1 steps { seconds: 1 } } }
+              watchers { behind: 2 seconds: 1 } marks { time: 5 text: 'e' }
+            }
+            """)
     return [
         raw("transaction", [sampleTxn]) { try RequestCheck.txn(TxnRequestView($0), maxOps: 128) },
         raw("compaction", [[8, 2]]) { _ = try CompactionRequestView($0) },
@@ -82,6 +93,12 @@ func messageHarnesses() throws -> [Harness] {
         Harness("membership", seeds: [state.encoded]) { input in
             _ = (ChangeList(decoding: input), EntryTag(command: input))
             try accepted(ConfState(stored: input))
+        },
+        Harness("reports of members", seeds: [joined([report.encoded, report.encoded])]) { input in
+            let reports = try parts(input).map { try $0.withUnsafeBytes(Moonraftpb_DiagnosisReport.init(decoding:)) }
+            let diagnosis = Moonraftpb_DiagnoseResponse(reports: reports)
+            _ = DoctorReport(diagnosis: diagnosis).text(.plain)
+            _ = LoadReport(diagnosis: diagnosis, measure: .bytes, isOfHour: false).lines(.plain)
         },
         Harness("DNS response", seeds: [service]) { try check(!ServiceRecord.parse($0).isEmpty) },
     ]

@@ -2,7 +2,8 @@
 
 import Foundation
 import MoonraftDisk
-import MoonraftStorage
+import MoonraftFormats
+import MoonraftWire
 
 @testable import MoonraftBackup
 @testable import MoonraftNode
@@ -10,6 +11,7 @@ import MoonraftStorage
 @testable import MoonraftPluginSinks
 @testable import MoonraftReplica
 @testable import MoonraftStateMachine
+@testable import MoonraftStorage
 
 func storageHarnesses() throws -> [Harness] {
     let directory = try emptyDirectory("files")
@@ -19,7 +21,26 @@ func storageHarnesses() throws -> [Harness] {
         $0.message(4, [34, 3, 10, 1, 0x61])
     }
     let record: [UInt8] = [8, 2, 16, 1, 26, UInt8(entry.count)] + entry
+    let snapshot = EtcdFile_Snapshot.with {
+        $0.store = Data(#"{"Root":{"Children":{"0":{"Children":{"members":{"Children":{"a1":{}}}}}}}}"#.utf8)
+        $0.metadata.confState.voters = [0xA1]
+    }
+    let snapshotFile = EtcdFile_SnapshotFile.with {
+        $0.crc = 1
+        $0.data = Data(snapshot.encoded)
+    }
+    let codec = RecordCodec()
+    let plain = message {
+        $0.message(1, [0x61])
+        $0.message(5, [UInt8](repeating: 7, count: 1000))
+    }
+    let compressed = try accepted(plain.withUnsafeBytes { codec.compress($0).map(Array.init) })
     return [try logHarness()] + (try backupHarnesses()) + [
+        raw("compressed record", [compressed]) { try accepted(codec.plain($0)) },
+        Harness("Raft snapshot of etcd", seeds: [snapshotFile.encoded]) { input in
+            try write(input, to: "\(directory)/1-1.snap")
+            try check(!EtcdRaftSnapshot.newest(in: directory, upTo: .max).members.isEmpty)
+        },
         Harness("log of etcd", seeds: [[UInt8(record.count), 0, 0, 0, 0, 0, 0, 0] + record]) { input in
             try write(input, to: "\(directory)/\(segment)")
             try check(!EtcdLog(in: directory, after: 0).entries.isEmpty)

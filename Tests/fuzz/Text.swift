@@ -2,11 +2,12 @@
 
 import MoonraftAuditView
 import MoonraftHTTPClient
+import MoonraftMetrics
+import MoonraftTracing
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 
-@testable import MoonraftBackup
 @testable import MoonraftCryptography
 @testable import MoonraftPluginSinks
 @testable import MoonraftPluginTools
@@ -50,7 +51,6 @@ func textHarnesses() throws -> [Harness] {
             for time in times { _ = rule.offset(at: time) }
         },
         Harness("timestamp", texts: ["2023-11-14T22:13:20.25+01:00"]) { text in
-            _ = BackupName(text)
             _ = Timestamp.rfc3339(try accepted(Timestamp.parse(text)))
         },
         raw("Base64 and percent", [bytes("YWI="), bytes("a%20+")]) { input in
@@ -72,7 +72,15 @@ func textHarnesses() throws -> [Harness] {
         Harness("metrics page", seeds: [bytes("# a\na 1\nb_bucket{le=\"0.5\"} 2\nb_bucket{le=\"+Inf\"} 3\n")]) {
             input in
             let page = MetricsPage(input, names: ["a", "b_bucket"])
-            _ = (page.count("a"), HistogramDelta("b", in: page, since: MetricsPage([], names: [])).quantile(0.99))
+            let histogram = page.histogram("b")
+            _ = (page.count("a"), (histogram + page.histogram("b", ["le": "1"])).quantile(0.99))
+        },
+        raw("trace context", [bytes("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")]) {
+            _ = try accepted(TraceContext(traceparent: $0)).traceText
+        },
+        Harness("cron", texts: ["*/5 1-3,7 * jan mon-fri"]) { text in
+            let zone = try accepted(zone.first.flatMap { TimeZoneRules($0) })
+            _ = try CronExpression(text).next(after: 1_700_000_000, in: zone)
         },
     ]
 }

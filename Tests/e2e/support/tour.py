@@ -24,9 +24,8 @@ class Tour:
 
     def __enter__(self):
         (self.directory / "bin").mkdir()
-        links = {"bin/moonctl": moonctl_binary(), "bin/moonraft": SERVER_BINARY, "plugins": ROOT / "plugins"}
-        for name, target in links.items():
-            (self.directory / name).symlink_to(target)
+        for name, program in (("moonctl", moonctl_binary()), ("moonraft", SERVER_BINARY)):
+            (self.directory / "bin" / name).symlink_to(program)
         config = self.directory / "cluster.toml"
         config.write_text(self.moved((ROOT / "config/cluster.toml").read_text()))
         settings = {"CONFIG": str(config), "DATA": str(self.directory / "data"), "SERVER": str(SERVER_BINARY)}
