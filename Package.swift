@@ -4,7 +4,7 @@ import PackageDescription
 // Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
 let hotPathSettings: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
-// ARCHITECTURE.md says what each target is for.
+// docs/internals/source-map.md says what each target is for.
 let package = Package(
     name: "moonraft",
     // For the client library, as grpc-swift requires. The programs run on Linux only.

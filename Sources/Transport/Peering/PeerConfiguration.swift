@@ -22,7 +22,7 @@ package struct PeerConfiguration: Sendable {
     package var names = HostResolver.Configuration()
     /// If a new member has not been reached after this time, this is reported.
     package var firstContactGrace = TimeAmount.seconds(10)
-    /// The maximum number of accepted connections with an unfinished handshake. Further ones are closed at once.
+    /// The maximum number of accepted connections with an unfinished handshake. A further one closes the oldest.
     package var maxPendingHandshakes = 64
 
     /// The wait before a peer is dialled again. It doubles with each failure, from the first value up to the
