@@ -80,7 +80,7 @@ struct LoadReport {
     private func command(_ row: Moonraftpb_LoadRow) -> String {
         // An emergency session opens neither. Other names would need more than quotes.
         guard diagnosis.session.isEmpty, let first = row.name.first, first != UInt8(ascii: "-"),
-            row.name.allSatisfy((0x20..<0x7F).contains)
+            row.name.allSatisfy({ (0x20..<0x7F).contains($0) })
         else { return "" }
         let name = ShellWord.quoted(Self.text(row.name))
         return switch row.kind {
