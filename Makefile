@@ -7,7 +7,9 @@ run:
 	scripts/build.sh moonraft
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
 
-cluster: build
+cluster:
+	scripts/install-deps.sh
+	scripts/build.sh moonraft moonctl
 	exec scripts/cluster.sh $(ARGS)
 
 build:

@@ -518,8 +518,8 @@ var grpcTransport: Target.Dependency {
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView", "MoonraftBackup",
-            "MoonraftBase", "MoonraftBlockingClient",
+            "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
+            "MoonraftBackup", "MoonraftBase", "MoonraftBlockingClient",
             "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftFormats",
             "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
             "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",

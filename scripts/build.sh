@@ -30,7 +30,9 @@ fi
 number=0
 for program in "$@"; do
     echo "Building $program ($((++number)) of $#)"
-    swift build --configuration release --static-swift-stdlib --scratch-path .build-release --product "$program"
+    # Colours are a flag of the compiler. With them, a build in a terminal and one in a pipe would invalidate each other.
+    swift build --configuration release --static-swift-stdlib --no-color-diagnostics --scratch-path .build-release \
+        --product "$program"
     # A new file replaces the old one, so a running member keeps the file from which it started.
     cp --remove-destination ".build-release/release/$program" bin/
 done

@@ -11,7 +11,8 @@ jobs:
       fail-fast: false
       matrix:
         target: [test-long, fuzz, test-clients, test-parity, test-kubernetes]
-    runs-on: ubuntu-latest
+    # The lab of Kubernetes needs cgroup v1, which GitHub's own runners do not have.
+    runs-on: ${{ matrix.target == 'test-kubernetes' && 'self-hosted' || 'ubuntu-latest' }}
     container:
       image: swift:6.3-bookworm
       # Kubelets and the tests of faults need namespaces and mounts of their own.

@@ -101,6 +101,9 @@ package enum ConfigurationPage {
         switch setting.key {
         case "cluster.member.name": TOMLText.quoted("n1")
         case "cluster.member.data-dir": TOMLText.quoted("n1.moonraft")
+        case let key where key.hasSuffix("-file"):
+            TOMLText.quoted("n1-\(key.dropFirst("cluster.member.".count).dropLast("-file".count)).pem")
+        case let key where key.contains("metrics"): "[\(TOMLText.quoted("http://127.0.0.1:2381"))]"
         case let key where key.contains("peer"): "[\(TOMLText.quoted("http://127.0.0.1:2380"))]"
         default: "[\(TOMLText.quoted("http://127.0.0.1:2379"))]"
         }
