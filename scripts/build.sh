@@ -11,7 +11,7 @@ export MOONRAFT_COMMIT
 
 [ $# -gt 0 ] || set -- moonraft moonctl moonraft-sim
 mkdir -p bin
-[ -d .build-release ] || echo "The first build takes about 20 minutes on two cores. Later builds compile only what has changed."
+[ -d .build-release ] || echo "The first build takes about 20 minutes on two cores, and 10 more with moonctl. Later builds compile only what has changed."
 
 # The optimiser works on a whole module at a time, and SwiftPM prints nothing meanwhile.
 report_progress() {
@@ -30,9 +30,7 @@ fi
 number=0
 for program in "$@"; do
     echo "Building $program ($((++number)) of $#)"
-    # Colours are a flag of the compiler. With them, a build in a terminal and one in a pipe would invalidate each other.
-    swift build --configuration release --static-swift-stdlib --no-color-diagnostics --scratch-path .build-release \
-        --product "$program"
+    scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path .build-release --product "$program"
     # A new file replaces the old one, so a running member keeps the file from which it started.
     cp --remove-destination ".build-release/release/$program" bin/
 done

@@ -9,7 +9,7 @@ if [ "${1:-}" = --skip-build ]; then
     shift
 else
     # Whole modules without the optimiser build fastest, and keep all assertions and bounds checks.
-    MOONRAFT_FUZZ=1 swift build --configuration release --scratch-path .build-fuzz --product moonraft-fuzz \
+    MOONRAFT_FUZZ=1 scripts/swift-build.sh --configuration release --scratch-path .build-fuzz --product moonraft-fuzz \
         -debug-info-format none -Xswiftc -Onone -Xswiftc -enable-testing -Xswiftc -no-emit-module-separately-wmo \
         -Xswiftc -enforce-exclusivity=unchecked
     cp --remove-destination .build-fuzz/release/moonraft-fuzz .build-fuzz/moonraft-fuzz

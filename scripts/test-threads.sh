@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 build=(--sanitize=thread --scratch-path .build-tsan -debug-info-format none)
 reports="$PWD/.build-tsan/reports"
-swift build --build-tests "${build[@]}"
+scripts/swift-build.sh --build-tests "${build[@]}"
 rm -rf "$reports"
 mkdir "$reports"
 

@@ -26,7 +26,7 @@ stage() {
 # Both at once, because each often has work for only one core. They share the resolved versions, so those come first.
 build() {
     swift package --scratch-path .build-debug resolve || return 1
-    nice swift build --build-tests "${debug[@]}" &
+    nice scripts/swift-build.sh --build-tests "${debug[@]}" &
     local tests=$! status=0
     scripts/build.sh || status=1
     wait $tests && return $status
