@@ -1,4 +1,5 @@
-"""Checks the documents: links lead somewhere, every setting's section is explained, every plugin function is described.
+"""Checks the documents: their links, source files, tests and make targets exist, and they describe every section of the
+settings, module, plugin function, error reason and log line.
 
 Prints one line for each fault and exits 1 when there is any.
 """
@@ -12,6 +13,10 @@ ROOT = Path(__file__).resolve().parent.parent
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#{1,6}\s+(.*?)\s*#*$", re.M)
 FENCE = re.compile(r"^(```|~~~).*?^\1\s*$", re.M | re.S)
+SOURCE_PATH = re.compile(
+    r"(Sources|Tests|Benchmarks|scripts|deploy|docs|proto)/[\w+./-]+|[\w+][\w+./-]*\.(swift|py|sh|c|proto)|[\w/]*[A-Z]\w+Tests")
+# These describe earlier releases or other projects.
+OTHER_TREES = ("CHANGELOG.md", "findings/")
 
 faults = []
 
@@ -20,11 +25,11 @@ def fault(path, text):
     faults.append(f"{path.relative_to(ROOT)}: {text}")
 
 
-def documents():
+def repository_files():
     listed = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md"],
+        ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT, capture_output=True, text=True, check=True)
-    return [ROOT / name for name in listed.stdout.split("\n") if name and (ROOT / name).is_file()]
+    return [name for name in listed.stdout.split("\n") if name and (ROOT / name).is_file()]
 
 
 def anchors(path):
@@ -47,6 +52,26 @@ def check_links(path):
             fault(path, f"link to {target}, which does not exist")
         elif anchor and other.suffix == ".md" and anchor not in anchors(other):
             fault(path, f"link to {target}, but that page has no such heading")
+
+
+def check_names(path, files, targets):
+    """The source files, test suites and make targets in backticks exist. A path may omit its first directories."""
+    for code in re.findall(r"`([^`]+)`", FENCE.sub("", path.read_text(encoding="utf-8"))):
+        target = re.match(r"make\s+([a-z-]+)", code)
+        if target and target[1] not in targets:
+            fault(path, f"names make {target[1]}, which does not exist")
+        for word in filter(SOURCE_PATH.fullmatch, code.split()):
+            if not re.search(r"/%s(/|\.swift$|$)" % re.escape(word.rstrip("/")), files, re.M):
+                fault(path, f"names {word}, which does not exist")
+
+
+def check_modules():
+    """The source map names every module."""
+    page = ROOT / "docs/internals/source-map.md"
+    described = page.read_text(encoding="utf-8")
+    for module in sorted((ROOT / "Sources").glob("*/*/")):
+        if not re.search(r"[`/]%s`" % module.name, described):
+            fault(page, f"the module {module.name} is not described")
 
 
 def check_settings():
@@ -117,8 +142,15 @@ def check_plugin_events():
         fault(page, f"the event {name} does not exist")
 
 
-for document in documents():
-    check_links(document)
+names = repository_files()
+documents = [name for name in names if name.endswith(".md")]
+all_paths = "".join(f"/{name}\n" for name in names)
+make_targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.M)
+for document in documents:
+    check_links(ROOT / document)
+    if not document.startswith(OTHER_TREES):
+        check_names(ROOT / document, all_paths, make_targets)
+check_modules()
 check_plugin_events()
 check_error_reasons()
 check_log_lines()
@@ -126,5 +158,5 @@ check_settings()
 check_plugin_functions()
 for line in faults:
     print(line)
-print(f"documents: {len(documents())} read, {len(faults)} faults")
+print(f"documents: {len(documents)} read, {len(faults)} faults")
 sys.exit(1 if faults else 0)

@@ -4,7 +4,7 @@
 A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
 type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
 
-It also rejects uses of a higher directory by a lower one, in the modules whose directories ARCHITECTURE.md lists, and
+It also rejects uses of a higher directory by a lower one, in the modules whose directories the source map lists, and
 imports that a directory of Sources may not have.
 
     scripts/check-structure.py                      all modules
@@ -81,15 +81,15 @@ def circles(uses):
 
 
 def upward_uses():
-    """Uses of a higher directory by a lower one, in the modules whose directories ARCHITECTURE.md lists from top to
+    """Uses of a higher directory by a lower one, in the modules whose directories the source map lists from top to
     bottom."""
-    text = (ROOT / "ARCHITECTURE.md").read_text()
+    text = (ROOT / "docs/internals/source-map.md").read_text()
     for name, table in re.findall(r"^### Inside `(\w+)`\n(.*?)(?=^#)", text, re.M | re.S):
         directories = re.findall(r"^\| `(\w+)` \|", table, re.M)
         module = next((ROOT / "Sources").glob("*/" + name))
         found = sorted(path.name for path in module.iterdir() if path.is_dir())
         if sorted(directories) != found:
-            yield "%s has the directories %s, but ARCHITECTURE.md lists %s" % (name, found, sorted(directories))
+            yield "%s has the directories %s, but source-map.md lists %s" % (name, found, sorted(directories))
             continue
         for path, uses in sorted(dependencies(list(module.rglob("*.swift"))).items()):
             for other, names in sorted(uses.items()):
