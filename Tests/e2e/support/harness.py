@@ -70,10 +70,11 @@ CORRECTED_ETCD = IS_ETCD and not etcd_before("3.5.8")
 
 
 def own_ports():
-    """The ports up to 23999. Each worker has its own, because a stopped member needs its ports again."""
+    """By default the ports 23000 to 23999. Each worker has its own, because a stopped member needs its ports again."""
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    return range(int(os.environ.get("E2E_FIRST_PORT", "23000")) + worker, 24000, workers)
+    first, last = int(os.environ.get("E2E_FIRST_PORT", "23000")), int(os.environ.get("E2E_LAST_PORT", "23999"))
+    return range(first + worker, last + 1, workers)
 
 
 PORTS = own_ports()

@@ -151,15 +151,15 @@ class Production:
             member.wait_ready()
         return self
 
-    def start(self):
+    def start(self, bindings=BINDINGS):
         """Bootstraps the cluster, switches on users, and activates the plugins."""
         self.spawn()
         with self.members[0].stranger() as client:
             switch_on(client)
-        bindings = self.directory / "plugins.toml"
-        bindings.write_text(BINDINGS.format(changes=self.changes.url))
+        path = self.directory / "plugins.toml"
+        path.write_text(bindings.format(changes=self.changes.url))
         packages = sorted(manifest.parent for manifest in self.release.plugins.glob("*/plugin.toml"))
-        self.ctl("plugin", "push", *packages, "--bindings", bindings, "--replace")
+        self.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
         self.ctl("plugin", "activate")
         return self
 
