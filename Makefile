@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image release publish site check-workflows check-library test test-long test-upgrade test-parity test-clients test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster build package image release publish site check-workflows check-library test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -69,6 +69,10 @@ test-parity:
 test-clients: build
 	Tests/clients/run.sh $(ARGS)
 
+# Real programs against three members. A full run writes its result into the documents (Tests/programs/README.md).
+test-programs: build
+	Tests/programs/run.sh $(ARGS)
+
 # kubeadm, a migration and the Helm chart, with real kubelets. Needs root (Tests/kubernetes/README.md).
 test-kubernetes:
 	scripts/install-deps.sh
@@ -127,4 +131,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes .build-programs bin dist

@@ -20,7 +20,7 @@ forbid "a failed cast or call must not stop the node" '\b(try!|as!)' Sources
 forbid "targets share by package access" '^ *public ' Sources ':!Sources/Client'
 forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*.sh' '*.md' '*.toml' Makefile
 
-for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh; do
+for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh Tests/programs/*.sh; do
     if [ -e "$script" ]; then bash -n "$script" || status=1; fi
 done
 

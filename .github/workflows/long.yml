@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, fuzz, test-clients, test-parity, test-kubernetes]
+        target: [test-long, fuzz, test-clients, test-parity, test-programs, test-kubernetes]
     # The lab of Kubernetes needs cgroup v1, which GitHub's own runners do not have.
     runs-on: ${{ matrix.target == 'test-kubernetes' && 'self-hosted' || 'ubuntu-latest' }}
     container:
