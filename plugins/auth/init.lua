@@ -62,14 +62,17 @@ end
 function M.authz(req, id)
   local user = id.user
   local granted = base[user and "named" or "anonymous"]
-  if #req == 0 and (open_calls[req.rpc] or req.lease_keys == 0) and (user or granted) then return true end
+  local open = #req == 0 and (open_calls[req.rpc] or req.lease_keys == 0)
+  if open and (user or granted) then return true end
   local mine = {}
   for _, rule in ipairs(rules) do
     if id:matches(rule.users, rule.roles) then mine[#mine + 1] = rule end
   end
   if #req == 0 or req.lease_keys then -- first: a lease may have a thousand keys
     local ok, why = judge(EVERYTHING, mine, granted)
-    if ok or #req == 0 then return ok, why end
+    if ok then return true end
+    if open then return false, req.rpc .. " needs a caller who has logged in" end
+    if #req == 0 then return false, ("%s: %s needs a rule for all keys"):format(why, req.rpc) end
   end
   for _, op in req:ops() do
     local ok, why = judge(op, mine, granted)

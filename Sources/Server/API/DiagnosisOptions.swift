@@ -24,8 +24,10 @@ package struct DiagnosisOptions: Sendable {
         self.members = members
         settings = configuration.texts
         var shared = settings.filter { NodeConfiguration.clusterWideKeys.contains($0.key) }
-        // The rest names files, which may differ.
-        shared["auth.token"] = String(configuration.auth.token.prefix { $0 != "," })
+        // The files of the keys may have other names on each member.
+        let token = configuration.auth.token.split(separator: ",")
+        let options = token.dropFirst().filter { !$0.hasPrefix("pub-key=") && !$0.hasPrefix("priv-key=") }
+        shared["auth.token"] = (token.prefix(1) + options.sorted()).joined(separator: ",")
         clusterWideSettings = shared
         facts.compactsAutomatically = configuration.compaction.automatic != .off
         facts.openClientURLs = configuration.exposedClientURLs

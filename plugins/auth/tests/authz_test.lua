@@ -120,6 +120,12 @@ test("without a name only rules for everyone count", function(t)
   t.denied(p:authz({ rpc = "status" }, {}))
 end)
 
+test("a call without keys is told what it lacks", function(t)
+  local p = app(t)
+  t.equal(p:authz({ rpc = "status" }, {}).reason, "status needs a caller who has logged in")
+  t.equal(p:authz({ rpc = "compact", revision = 7 }, DEV).reason, "no rule grants this write: compact needs a rule for all keys")
+end)
+
 test("the defaults decide if no rule matches, and denies still hold", function(t)
   local p = t.plugin{ config = { anonymous = "allow", default = "deny", rules = { { prefix = "/s/", access = "deny" } } } }
   t.allowed(p:authz({ rpc = "put", key = "/a", value = "1" }, {}))

@@ -1,0 +1,19 @@
+import MoonraftSettings
+import Testing
+
+@testable import MoonraftAPI
+
+@Suite struct DiagnosisOptionsTests {
+    private func hash(withToken token: String) -> UInt32 {
+        var configuration = NodeConfiguration()
+        configuration.auth.token = token
+        return DiagnosisOptions(configuration).settingsHash
+    }
+
+    @Test func membersDifferIfTheirTokensHaveAnotherMethodOrLifetime() {
+        let usual = hash(withToken: "jwt,sign-method=RS256,ttl=5m,priv-key=/a.key")
+        #expect(usual != hash(withToken: "jwt,sign-method=PS256,ttl=5m,priv-key=/a.key"))
+        #expect(usual != hash(withToken: "jwt,sign-method=RS256,ttl=1h,priv-key=/a.key"))
+        #expect(usual == hash(withToken: "jwt,priv-key=/b.key,pub-key=/b.pub,ttl=5m,sign-method=RS256"))
+    }
+}
