@@ -97,9 +97,11 @@ final class SandboxProbe {
     }
 
     private static let natives = [
-        ("json", "encode"), ("json", "decode"), ("json", "shape"), ("json", "set"), ("base64", "encode"),
-        ("base64", "decode"), ("hex", "encode"), ("hex", "decode"), ("glob", "match"), ("prefix", "of"),
-    ]
+        "json": ["encode", "decode", "shape", "schema", "set"], "yaml": ["encode", "decode", "decode_all"],
+        "protobuf": ["decode", "get", "list"], "kubernetes": ["object"], "regex": ["compile"],
+        ":regex": ["test", "match", "find", "gsub"], "base64": ["encode", "decode"], "hex": ["encode", "decode"],
+        "glob": ["match"], "prefix": ["of"],
+    ].flatMap { module, names in names.map { (module, $0) } }
     private static let budget = moonraft_budget(instructions: 50_000, nanoseconds: 60_000_000_000)
 
     private let source: [UInt8]

@@ -24,21 +24,76 @@ func luaHarnesses() throws -> [Harness] {
             pcall(codec.decode, text)
             assert(codec.decode(codec.encode(text)) == text, "a text changes when it is encoded and decoded")
           end
-          local document, problem = yaml.decode(text)
-          if not problem then
-            local ok, encoded = pcall(yaml.encode, document)
-            if ok then assert(select(2, yaml.decode(encoded)) == nil, "yaml.encode wrote no YAML") end
-          end
-          protobuf.decode(text)
-          protobuf.get(text, { 1, 2 }, "message")
-          protobuf.list(text, { 1, 2 }, "sint32")
-          kubernetes.object(text)
-          kubernetes.object("k8s\0" .. text)
           pcall(glob.match, other, text)
           pcall(prefix.of, { other, "/a" }, text)
           return ""
         end
         """#)
+    let yaml = SandboxProbe(
+        #"""
+        local function probe(text)
+          yaml.decode_all(text)
+          local document, problem = yaml.decode(text)
+          if not problem then
+            local ok, encoded = pcall(yaml.encode, document)
+            if ok then assert(select(2, yaml.decode(encoded)) == nil, "yaml.encode wrote no YAML") end
+          end
+          return ""
+        end
+        """#)
+    let protobuf = SandboxProbe(
+        #"""
+        local function probe(text)
+          protobuf.decode(text)
+          protobuf.get(text, { 1, 2 }, "message")
+          protobuf.list(text, { 1, 2 }, "sint32")
+          kubernetes.object(text)
+          kubernetes.object("k8s\0" .. text)
+          return ""
+        end
+        """#)
+    let schema = SandboxProbe(
+        #"""
+        local function probe(schema, text)
+          local check = json.schema(schema)
+          if check then check(text) end
+          return ""
+        end
+        """#)
+    let regex = SandboxProbe(
+        #"""
+        local function probe(pattern, text, replacement)
+          local re = regex.compile(pattern)
+          if re then
+            for _, method in ipairs { re.test, re.match, re.find } do pcall(method, re, text) end
+            pcall(re.gsub, re, text, replacement)
+          end
+          return ""
+        end
+        """#)
+    let documents = ["a: &x [1, 2.5, ~]\nb: *x\nc: |\n  text\n", "- {a: !!str 1}\n---\n'b'"]
+    let objects = [
+        "\n\t\n\u{2}v1\u{12}\u{3}Pod\u{12}\u{E}\n\u{C}\n\u{2}db\u{5A}\u{6}\n\u{1}a\u{12}\u{1}b",
+        #"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"db","labels":{"a":"b"},"finalizers":["f"]}}"#,
+    ]
+    let schemas = [
+        [
+            ##"{"properties":{"a":{"$ref":"#/$defs/n"}},"$defs":{"n":{"multipleOf":0.5,"maximum":9}},"required":["a"]}"##,
+            #"{"a":1.5}"#,
+        ],
+        [
+            #"{"prefixItems":[{"enum":[1,"a"]}],"contains":{"const":{}},"uniqueItems":true,"unevaluatedItems":false}"#,
+            "[1,{}]",
+        ],
+        [
+            ##"{"$id":"a/b","$dynamicAnchor":"n","patternProperties":{"^a":{"$dynamicRef":"#n"}},"type":"object"}"##,
+            #"{"a":{}}"#,
+        ],
+        [
+            #"{"if":{"format":"date"},"then":{"minLength":2},"oneOf":[{"not":{}},true],"dependentRequired":{"a":[]}}"#,
+            #""2026-01-31""#,
+        ],
+    ]
     let patterns = [
         ["key=a1 (b)", "(%w+)=(%a%d?)%s*%b()", "%2%1"], ["ab\0", "^[^%z-]-()%f[b].$", "%0%%"], ["aa", "(a)%1", "x"],
     ]
@@ -63,6 +118,16 @@ func luaHarnesses() throws -> [Harness] {
                 joined($0.map(bytes))
             }
         ) { try accepted(functions.run(.init(texts: parts($0, count: 2)))) },
+        Harness("YAML", seeds: documents.map(bytes)) { try accepted(yaml.run(.init(texts: [$0]))) },
+        Harness("protobuf and Kubernetes objects", seeds: objects.map(bytes)) {
+            try accepted(protobuf.run(.init(texts: [$0])))
+        },
+        Harness("JSON Schema", seeds: schemas.map { joined($0.map(bytes)) }) {
+            try accepted(schema.run(.init(texts: parts($0, count: 2))))
+        },
+        Harness("regular expressions", seeds: [joined([#"(\w+)=(\d)?"#, "a=1 b=", "%2=%1"].map(bytes))]) {
+            try accepted(regex.run(.init(texts: parts($0, count: 3))))
+        },
         Harness("plugin check", seeds: [bytes(hook)] + bundled("init.lua").filter { $0.count < 4096 }) { input in
             let package = try PluginPackage(name: "p", files: [("plugin.toml", manifest), ("init.lua", input)])
             try PluginCheck.syntax(package, tests: false)
