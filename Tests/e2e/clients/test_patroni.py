@@ -1,8 +1,9 @@
 """Patroni 4 keeps a PostgreSQL cluster alive with the store under test, over the JSON gateway.
 
-The store has three members and users. The tests follow one PostgreSQL cluster through its life, in this order.
+The store has three members and users. The tests share one PostgreSQL cluster, and each leaves it with a primary and a replica.
 """
 
+import itertools
 import time
 
 import psycopg2
@@ -14,6 +15,8 @@ from accounts import BOTH, add_user, password, switch_on
 from cluster import Cluster
 from harness import eventually
 from postgres import Node
+
+NUMBERS = itertools.count(1)
 
 
 @pytest.fixture(scope="module")
@@ -31,9 +34,16 @@ def store(tmp_path_factory, binary):
 def nodes(store, tmp_path_factory):
     directory, user = tmp_path_factory.mktemp("postgres"), {"username": "patroni", "password": password("patroni")}
     made = [Node(directory, name, [member.address for member in store.list()], user) for name in ("pg0", "pg1")]
-    yield made
-    for node in made:
-        node.kill()
+    try:
+        made[0].start()
+        until(made, lambda: primary(made), 40)
+        made[1].start()
+        until(made, lambda: len(replicas(made)) == 1, 40)
+        made[0].sql("CREATE TABLE t (number integer)")
+        yield made
+    finally:
+        for node in made:
+            node.kill()
 
 
 def until(nodes, condition, seconds):
@@ -52,6 +62,13 @@ def replicas(nodes):
     return [node for node in nodes if node.process and node.role == "replica"]
 
 
+def write_and_replicate(nodes):
+    """Inserts a row on the primary, and waits until both nodes have it, with all the earlier ones."""
+    number = next(NUMBERS)
+    primary(nodes).sql("INSERT INTO t VALUES (%d)" % number)
+    until(nodes, lambda: all(rows(node) == number for node in nodes), 20)
+
+
 def rows(node):
     try:
         return node.sql("SELECT count(*) FROM t")[0][0]
@@ -60,12 +77,7 @@ def rows(node):
 
 
 def test_bootstrap(nodes):
-    nodes[0].start()
-    until(nodes, lambda: primary(nodes), 40)
-    nodes[1].start()
-    until(nodes, lambda: len(replicas(nodes)) == 1, 40)
-    nodes[0].sql("CREATE TABLE t AS SELECT generate_series(1, 100)")
-    until(nodes, lambda: rows(nodes[1]) == 100, 10)
+    write_and_replicate(nodes)
 
 
 def test_switchover(nodes):
@@ -73,8 +85,7 @@ def test_switchover(nodes):
     answer = old.api("/switchover", {"leader": old.name, "candidate": new.name})
     assert "Successfully switched over" in answer, answer
     until(nodes, lambda: primary(nodes) is new and replicas(nodes) == [old], 30)
-    new.sql("INSERT INTO t VALUES (101)")
-    until(nodes, lambda: rows(old) == 101, 20)
+    write_and_replicate(nodes)
 
 
 def test_the_store_loses_its_leader(store, nodes):
@@ -87,20 +98,20 @@ def test_the_store_loses_its_leader(store, nodes):
         assert primary(nodes) is before, before.tail()
         time.sleep(0.2)
     lost.spawn()
-    before.sql("INSERT INTO t VALUES (102)")
-    # The primary is killed next, and takes along what the replica does not have yet.
-    until(nodes, lambda: all(rows(node) == 102 for node in nodes), 20)
+    write_and_replicate(nodes)
 
 
 @pytest.mark.long
 def test_failover(nodes):
     """The machine of the primary is gone. Its lease ends, and the other one takes over."""
+    # The primary would take along what the replica does not have yet.
+    write_and_replicate(nodes)
     old, new = primary(nodes), replicas(nodes)[0]
     old.kill()
     until(nodes, lambda: primary(nodes) is new, 45)
-    new.sql("INSERT INTO t VALUES (103)")
     old.start()
-    until(nodes, lambda: replicas(nodes) == [old] and rows(old) == 103, 40)
+    until(nodes, lambda: replicas(nodes) == [old], 40)
+    write_and_replicate(nodes)
 
 
 @pytest.mark.long
@@ -114,5 +125,4 @@ def test_store_outage(store, nodes):
         member.spawn()
     until(nodes, lambda: primary(nodes) and len(replicas(nodes)) == 1, 45)
     assert primary(nodes) is before
-    before.sql("INSERT INTO t VALUES (104)")
-    until(nodes, lambda: all(rows(node) == 104 for node in nodes), 20)
+    write_and_replicate(nodes)

@@ -9,6 +9,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import sys
 
 import grpc
 import pytest
@@ -28,8 +29,8 @@ LARGE = b"v" * int(1.4 * 2**20)
 
 
 def installed(name):
-    """The program from where scripts/install-deps.sh unpacks it, or from the path."""
-    directories = [str(ROOT / (".build-" + name) / "usr/sbin"), os.environ["PATH"], "/usr/sbin"]
+    """The program from where scripts/install-deps.sh unpacks it, from the virtual environment, or from the path."""
+    directories = [str(ROOT / (".build-" + name) / "usr/sbin"), os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"]
     return shutil.which(name, path=os.pathsep.join(directories))
 
 
@@ -111,7 +112,7 @@ def cluster(tmp_path_factory, binary, authority):
 @pytest.fixture(scope="module", params=FILES)
 def proxy(request, tmp_path_factory, cluster, authority):
     if not installed(request.param):
-        pytest.skip("no %s; scripts/install-deps.sh --test unpacks nginx and HAProxy" % request.param)
+        pytest.skip("no %s; `make test-long` installs it" % request.param)
     with Proxy(request.param, tmp_path_factory.mktemp(request.param), cluster, authority) as running:
         eventually(running.accepts, 20)
         yield running
