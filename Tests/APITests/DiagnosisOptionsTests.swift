@@ -16,4 +16,8 @@ import Testing
         #expect(usual != hash(withToken: "jwt,sign-method=RS256,ttl=1h,priv-key=/a.key"))
         #expect(usual == hash(withToken: "jwt,priv-key=/b.key,pub-key=/b.pub,ttl=5m,sign-method=RS256"))
     }
+
+    @Test(arguments: ["", ",ttl=300s"]) func theSameLifetimeInOtherWordsIsNoDifference(option: String) {
+        #expect(hash(withToken: "jwt,sign-method=RS256,ttl=5m") == hash(withToken: "jwt,sign-method=RS256" + option))
+    }
 }

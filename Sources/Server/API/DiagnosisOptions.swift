@@ -1,3 +1,4 @@
+import MoonraftCryptography
 import MoonraftDiagnosis
 import MoonraftNode
 import MoonraftSettings
@@ -24,10 +25,12 @@ package struct DiagnosisOptions: Sendable {
         self.members = members
         settings = configuration.texts
         var shared = settings.filter { NodeConfiguration.clusterWideKeys.contains($0.key) }
-        // The files of the keys may have other names on each member.
-        let token = configuration.auth.token.split(separator: ",")
-        let options = token.dropFirst().filter { !$0.hasPrefix("pub-key=") && !$0.hasPrefix("priv-key=") }
-        shared["auth.token"] = (token.prefix(1) + options.sorted()).joined(separator: ",")
+        // The rest of the setting names files, which may differ.
+        if let jwt = try? TokenOptions(authToken: configuration.auth.token) {
+            shared["auth.token"] = "jwt,sign-method=\(jwt.algorithm.rawValue),ttl=\(jwt.lifetime / .seconds(1))s"
+        } else {
+            shared["auth.token"] = "simple"
+        }
         clusterWideSettings = shared
         facts.compactsAutomatically = configuration.compaction.automatic != .off
         facts.openClientURLs = configuration.exposedClientURLs
