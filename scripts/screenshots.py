@@ -121,7 +121,7 @@ def main():
             for name in ("editor", "usage"):
                 take(name, ROOT / "docs/images" / (name + ".png"), 1280, 860, False)
             serve(tour, 240)
-            take("overview", ROOT / "docs/images/overview.png", 1280, 860, False)
+            take("overview", ROOT / "docs/images/overview.png", 1280, 900, False)
             return
         for name in VIEWS:
             for width, height in ((400, 1800), (1400, 1000)):
