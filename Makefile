@@ -28,7 +28,7 @@ image:
 
 # Everything that a release publishes, in dist/ (RELEASING.md): make release KEY=FINGERPRINT [REHEARSE=1]
 release:
-	scripts/release.sh $(if $(REHEARSE),--rehearse) $(KEY)
+	scripts/release.sh $(if $(filter-out 0,$(REHEARSE)),--rehearse) $(KEY)
 
 publish:
 	scripts/publish.sh

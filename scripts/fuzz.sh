@@ -15,6 +15,7 @@ else
     cp --remove-destination .build-fuzz/release/moonraft-fuzz .build-fuzz/moonraft-fuzz
 fi
 
+scripts/install-deps.sh procps
 seconds="${1:-600}"
 fuzzers="${*:2}"
 # In memory, because some parsers sync their files.

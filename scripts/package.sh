@@ -32,7 +32,10 @@ cp deploy/systemd/moonraft.service "$source/debian/"
 for unit in service timer; do
     cp "deploy/systemd/moonraft-backup.$unit" "$source/debian/moonraft.moonraft-backup.$unit"
 done
-cp -r plugins docs deploy/moonraft.toml deploy/systemd/moonraft-backup README.md CHANGELOG.md UPGRADING.md "$source/"
+documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md docs deploy)
+printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"
+cp -r "${documents[@]}" plugins deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
+rm -r "$source"/deploy/{debian,program.c}
 mkdir "$source/monitoring"
 cp deploy/prometheus/{alerts,recording}.yml deploy/grafana/moonraft.json "$source/monitoring/"
 cp config/*.toml "$source/config/"
@@ -48,6 +51,8 @@ mkdir -p "$source"/manual/{man,bash,zsh,fish}
 for program in moonraft moonctl; do
     swift run "${generator[@]}" generate-manual "bin/$program" --output-directory "$source/manual/man" \
         --date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)"
+    # mdoc warns about an empty line.
+    sed -i 's/^$/.Pp/' "$source/manual/man/$program.1"
     # With `-o default`, bash offers file names where the program has no suggestion.
     "bin/$program" --generate-completion-script bash | sed '1{/^#!/d}; s/^complete /&-o default /' >"$source/manual/bash/$program"
     "bin/$program" --generate-completion-script zsh >"$source/manual/zsh/_$program"
@@ -79,9 +84,9 @@ name="moonraft-$version-linux-$architecture"
 installed="$source/debian/moonraft"
 rm -rf "${work:?}/$name"
 mkdir -p "$work/$name/systemd"
-cp -r "$installed/usr/bin" "$installed/usr/share/moonraft/plugins" "$source/config" "$source/docs" "$work/$name/"
+cp -r "$installed/usr/bin" "$installed/usr/share/moonraft/plugins" "$source/config" "$work/$name/"
 cp -r "$source/manual" "$source/monitoring" "$source/scripts" "$work/$name/"
-cp LICENSE README.md CHANGELOG.md UPGRADING.md "$work/$name/"
+cp -r "${documents[@]/#/$source/}" LICENSE deploy/debian/copyright "$work/$name/"
 cp deploy/systemd/* "$work/$name/systemd/"
 symbols="$source/debian/.debhelper/moonraft/dbgsym-root/usr/lib/debug"
 

@@ -4,7 +4,7 @@
 #   release.sh KEY              signs the checksums with this key of GnuPG
 #   release.sh --rehearse KEY   does the same for a commit that is no release: it only reports what would stop one
 #
-# Set MOONRAFT_NO_BUILD=1 to pack the last build.
+# With MOONRAFT_NO_BUILD=1, a rehearsal packs the last build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,6 +16,9 @@ version="$(sed -n 's/^#define MOONRAFT_VERSION "\(.*\)"$/\1/p' Sources/System/CS
 # ---- what must hold before the long build ----
 problems=()
 [ -z "$(git status --porcelain)" ] || problems+=("the tree has changes that are not committed")
+ignored="$(git ls-files --others --ignored --exclude-standard --directory -- config deploy docs plugins | paste -sd ' ')"
+[ -z "$ignored" ] || problems+=("the packages would contain files that git ignores: $ignored")
+[ -z "${MOONRAFT_NO_BUILD:-}" ] || problems+=("with MOONRAFT_NO_BUILD, the programs may be those of another commit")
 newest="$(sed -n '/^## /{s///p;q}' CHANGELOG.md)"
 [ "$newest" = "$version" ] || problems+=("the program is $version, but the newest section of CHANGELOG.md is \"$newest\"")
 ! grep -qi '^## Unreleased' UPGRADING.md || problems+=("UPGRADING.md still has the section Unreleased")
@@ -36,8 +39,15 @@ fi
 
 scripts/install-deps.sh
 scripts/install-deps.sh gnupg lintian python3-venv
+keys="$(gpg --list-secret-keys --with-colons -- "$key")"
+if [ "$(grep -c '^sec:' <<<"$keys")" -ne 1 ]; then
+    echo "$key names several keys; use the fingerprint" >&2
+    exit 1
+fi
+# An expired or locked key fails now, and not after the build.
+gpg --detach-sign --local-user "$key" <CHANGELOG.md >/dev/null
 # Whoever signs is the maintainer of the package.
-MOONRAFT_MAINTAINER="$(gpg --list-secret-keys --with-colons -- "$key" | awk -F: '$1 == "uid" && !seen++ { print $10 }')"
+MOONRAFT_MAINTAINER="$(awk -F: '$1 == "uid" && !seen++ { print $10 }' <<<"$keys")"
 export MOONRAFT_MAINTAINER
 helm="$(scripts/helm.sh 4)"
 python="$(scripts/venv.sh release)"
@@ -47,11 +57,18 @@ python="$(scripts/venv.sh release)"
 rm -rf dist
 scripts/package.sh --no-build
 scripts/image.sh --no-build
-"$helm" package deploy/helm/moonraft --destination dist
+chart=.build-package/chart
+rm -rf "$chart"
+cp -r deploy/helm/moonraft "$chart"
+sed -i "s|^  repository: moonraft$|  repository: $(scripts/image-repository.sh)|" "$chart/values.yaml"
+"$helm" package "$chart" --destination dist
 lintian --fail-on error dist/moonraft_*.deb
 "$python" scripts/sbom.py "$version" bin/moonraft bin/moonctl >"dist/moonraft-$version.cdx.json"
+gpg --armor --export -- "$key" >dist/signing-key.asc
 
 (cd dist && rm SHA256SUMS && sha256sum -- * >SHA256SUMS)
 gpg --armor --detach-sign --local-user "$key" dist/SHA256SUMS
 gpg --verify dist/SHA256SUMS.asc dist/SHA256SUMS
+# scripts/publish.sh rejects a file that the checksums do not list.
+[ -z "$is_rehearsal" ] || touch dist/REHEARSAL
 ls -l dist

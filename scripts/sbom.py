@@ -3,8 +3,9 @@
 
     sbom.py VERSION PROGRAM...
 
-It lists every Swift package that the build has resolved, the Swift runtime, the chart library of the console, and the Debian
-package of every library that the programs load. Swift packages that only tests use are listed too.
+It lists every Swift package that the build has resolved, the Swift runtime, the C libraries of which these contain a copy, the
+chart library of the console, and the Debian package of every library that the programs load.
+Swift packages that only tests use are listed too.
 """
 
 import json
@@ -41,6 +42,23 @@ def swift_packages():
     yield library(PackageURL("github", "swiftlang", "swift", "swift-%s-RELEASE" % version))
 
 
+def vendored_libraries():
+    """Scanners know these by their own names, not by those of the Swift packages that contain them."""
+    def find(pattern, path):
+        return ".".join(re.findall(pattern, path.read_text())) or sys.exit("%s names no version" % path)
+
+    checkouts = ROOT / ".build-release/checkouts"
+    for file in checkouts.glob("*/Sources/*BoringSSL/hash.txt"):
+        yield library(PackageURL("github", "google", "boringssl", find(r"revision (\w+)", file)))
+    header = checkouts / "swift-nio/Sources/CNIOLLHTTP/include/c_nio_llhttp.h"
+    yield library(PackageURL("github", "nodejs", "llhttp", "v" + find(r"#define LLHTTP_VERSION_\w+ (\d+)", header)))
+    # Yams does not record which version it has copied.
+    yield library(PackageURL("github", "yaml", "libyaml"))
+    runtime = Path(json.loads(output("swift", "-print-target-info"))["paths"]["runtimeResourcePath"])
+    version = find(r'#define U_ICU_VERSION "(.*)"', runtime / "_foundation_unicode/uvernum.h")
+    yield library(PackageURL("github", "unicode-org", "icu", "release-" + version.replace(".", "-")))
+
+
 def owner(path):
     """dpkg knows a library below /lib or below /usr/lib."""
     file = str(Path(path).resolve())
@@ -62,7 +80,7 @@ def debian_packages(programs):
 def main(version, *programs):
     bom = Bom()
     bom.metadata.component = Component(type=ComponentType.APPLICATION, name="moonraft", version=version, bom_ref="moonraft")
-    bom.components.update([*swift_packages(), *debian_packages(programs)])
+    bom.components.update([*swift_packages(), *vendored_libraries(), *debian_packages(programs)])
     bom.register_dependency(bom.metadata.component, bom.components)
     text = JsonV1Dot6(bom).output_as_string(indent=2)
     if problem := JsonStrictValidator(SchemaVersion.V1_6).validate_str(text):

@@ -11,8 +11,13 @@ cd "$(dirname "$0")/.."
 
 [ "$(id -u)" = 0 ] || { echo "needs root" >&2; exit 1; }
 command -v debootstrap >/dev/null || scripts/install-deps.sh debootstrap
-# Never test an older build than the one in bin/.
-if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh --no-build; fi
+if [ -e dist/SHA256SUMS.asc ]; then
+    echo "dist/ has a signed release, which is tested as it is"
+else
+    # Never test an older build than the one in bin/.
+    if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh --no-build; fi
+    scripts/image.sh --no-build
+fi
 package="$(ls "$PWD"/dist/moonraft_*.deb)"
 architecture="$(dpkg --print-architecture)"
 work="$PWD/.build-package"
@@ -291,7 +296,6 @@ say "the image"
 command -v buildah >/dev/null || scripts/install-deps.sh buildah
 images() { buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs "$@"; }
 rm -rf "$work/images" "$work/images.run"
-scripts/image.sh --no-build
 container="$(images from --quiet "oci-archive:$(ls dist/moonraft-[0-9]*.oci.tar)")"
 run() {
     inside buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs run --isolation chroot \

@@ -10,11 +10,13 @@ jobs:
     runs-on: ubuntu-latest
     container: swift:6.3-bookworm
     environment: release
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: ./.github/actions/prepare
+      # The versions of the dependencies are resolved anew, so the release is built from those that have just been tested.
+      - run: make test
       - run: printenv SIGNING_KEY | gpg --batch --import
         env:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
