@@ -3,20 +3,17 @@
 
     costs.py bin/moonraft [--record]
 
-Callgrind counts both for all threads of the server but the monitor. Timers work more on a slow machine, so the work of an idle
-period of the same length is subtracted. The results depend on the processor's architecture and on the compiler.
+Callgrind counts both for all threads of the server but the monitor. Timers add to the counts when the run takes longer, so use an
+idle machine. The results also depend on the processor's architecture and on the compiler.
 """
 
 import argparse
-import itertools
 import json
 import platform
 import re
-import statistics
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from calls import get, put, watch
@@ -26,8 +23,6 @@ from servers import Cluster
 RECORDED = Path(__file__).with_name("costs.json")
 TOLERANCE = 0.1
 CALLS, WATCHERS, VALUE = 2000, 10, b"x" * 256
-#: The median of the rounds ignores work that happens once, such as the first scrub.
-ROUNDS = 3
 ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc")
 #: Work that follows the clock would count more often on a slow machine.
 FLAGS = ["--heartbeat-interval", "5000", "--election-timeout", "50000", "--backend-batch-interval", "10s",
@@ -56,36 +51,20 @@ def measure(server, port, folder):
     command = ("valgrind --quiet --tool=callgrind --compress-strings=no --separate-threads=yes --callgrind-out-file={0}/profile "
                "{0}/moonraft").format(folder)
     with Cluster(command, port, flags=FLAGS) as cluster:
-        def profile(work):
-            """The totals of the server while `work` runs, and its duration in seconds."""
+        def count(method, message, first):
+            """One call at a time, so that no batch depends on timing."""
             control = ["callgrind_control", str(cluster.processes[port].pid)]
-            subprocess.run([*control, "--zero"], check=True, capture_output=True)
-            started = time.monotonic()
-            work()
-            seconds = time.monotonic() - started
+            for number in range(first, first + CALLS + 100):
+                if number == first + 100:
+                    subprocess.run([*control, "--zero"], check=True, capture_output=True)
+                connection.call(method, message(b"/k/%08d" % number))
             subprocess.run([*control, "--dump"], check=True, capture_output=True)
             threads = []
-            for file in folder.glob("profile.*"):
-                if MONITOR not in (text := file.read_text()):
+            for profile in folder.glob("profile.*"):
+                if MONITOR not in (text := profile.read_text()):
                     threads.append(totals(text))
-                file.unlink()
-            return {name: sum(thread[name] for thread in threads) for name in threads[0]}, seconds
-
-        def count(method, message, first):
-            numbers = itertools.count(first)
-
-            def call(times):
-                """One call at a time, so that no batch depends on timing."""
-                for number in itertools.islice(numbers, times):
-                    connection.call(method, message(b"/k/%08d" % number))
-
-            call(100)
-            rounds = []
-            for _ in range(ROUNDS):
-                busy, seconds = profile(lambda: call(CALLS))
-                idle, _ = profile(lambda: time.sleep(seconds))
-                rounds.append({name: (busy[name] - idle[name]) / CALLS for name in busy})
-            return {name: statistics.median(each[name] for each in rounds) for name in rounds[0]}
+                profile.unlink()
+            return {name: sum(thread[name] for thread in threads) / CALLS for name in threads[0]}
 
         connection = cluster.connect()
         costs = {"put": count("KV/Put", lambda key: put(key, VALUE), 0), "range": count("KV/Range", get, 0)}

@@ -21,12 +21,12 @@ cd "$data"
 
 # Each line: NAME and its client URLs, joined by commas. The server reads the file; nothing here guesses at TOML.
 members="$("$server" config --members --config "$config")"
-pids=()
-declare -A names
+# The running members, by process.
+declare -A names=()
 stop() {
     trap - INT TERM EXIT
     # A member that asked to hand over leadership needs its peers for a moment; all of them are told at once all the same.
-    ((${#pids[@]})) && kill -TERM "${pids[@]}" 2>/dev/null
+    kill -TERM "${!names[@]}" 2>/dev/null || true
     wait
 }
 trap stop EXIT
@@ -36,7 +36,6 @@ trap 'exit 143' TERM
 endpoints=
 while read -r name urls; do
     "$server" --config "$config" --member "$name" "$@" >>"$name.log" 2>&1 &
-    pids+=($!)
     names[$!]="$name"
     endpoints+="${endpoints:+,}$urls"
     echo "$name  clients $urls  log $data/$name.log  process $!"
@@ -45,17 +44,18 @@ echo "endpoints: $endpoints"
 echo "try: moonctl --endpoints $endpoints endpoint status -w table"
 echo "Ctrl-C stops all members."
 
-# The first member that ends by itself is worth a word; the others go on, as a cluster should.
+# A member that ends is reported, and the others go on, as a cluster should. `wait -n` would miss the second of two that a
+# signal ends at the same time.
 status=0
-while ((${#pids[@]})); do
-    code=0
-    wait -n -p ended "${pids[@]}" || code=$?
-    rest=()
-    for pid in "${pids[@]}"; do [ "$pid" = "$ended" ] || rest+=("$pid"); done
-    pids=("${rest[@]}")
-    name="${names[$ended]}"
-    echo "$name ended with code $code; the end of $data/$name.log:"
-    tail -n 3 "$name.log" | sed 's/^/    /'
-    [ "$code" -eq 0 ] || status=1
+while ((${#names[@]})); do
+    sleep 0.2
+    for pid in "${!names[@]}"; do
+        ! kill -0 "$pid" 2>/dev/null || continue
+        code=0
+        wait "$pid" || { code=$? && status=1; }
+        echo "${names[$pid]} ended with code $code; the end of $data/${names[$pid]}.log:"
+        tail -n 3 "${names[$pid]}.log" | sed 's/^/    /'
+        unset "names[$pid]"
+    done
 done
 exit $status

@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 address="$(sed -n 's|.*\.package(url: "https://github.com/\([^"]*\)".*|\1|p' README.md)"
+address="${address%.git}"
 case "$address" in
     "" | OWNER/*) echo localhost/moonraft ;;
     *) echo "ghcr.io/${address,,}" ;;

@@ -32,7 +32,7 @@ cp deploy/systemd/moonraft.service "$source/debian/"
 for unit in service timer; do
     cp "deploy/systemd/moonraft-backup.$unit" "$source/debian/moonraft.moonraft-backup.$unit"
 done
-documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md docs deploy)
+documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md RELEASING.md docs deploy proto)
 printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"
 cp -r "${documents[@]}" plugins deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
 rm -r "$source"/deploy/{debian,program.c}

@@ -25,7 +25,10 @@ built="$(skopeo inspect --format '{{ index .Labels "org.opencontainers.image.rev
 [ "$(git rev-parse --quiet --verify "refs/tags/$version^{commit}")" = "$built" ] || fail "the tag $version does not name $built, which was built"
 registry="$(scripts/image-repository.sh)"
 [ "$registry" = "ghcr.io/${GITHUB_REPOSITORY,,}" ] || fail "the .package line of README.md does not name $GITHUB_REPOSITORY"
-! gh release view "$version" --repo "$GITHUB_REPOSITORY" >/dev/null 2>&1 || fail "the release $version exists"
+grep -qxF "  repository: $registry" <(tar --extract --to-stdout --file "$chart" moonraft/values.yaml) ||
+    fail "the chart does not name $registry; run make release again"
+releases="$(gh api --paginate "repos/$GITHUB_REPOSITORY/releases" --jq '.[].tag_name')" || fail "GitHub did not list the releases"
+! grep -qxF "$version" <<<"$releases" || fail "the release $version exists"
 
 # ---- the pushes ----
 skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
