@@ -12,8 +12,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS, WORK, CONFIGURATION = ROOT / "docs", ROOT / ".build-site", ROOT / "zensical.toml"
-#: The address of the repository stands only in the README, where the users of the library need it.
-ADDRESS = re.compile(r'\.package\(url: "([^"]+)"')
 #: A block or a span of code, which stays as it is, or else the target of a link.
 LINK = re.compile(r"^```.*?^```|`[^`\n]*`|\]\((\.\./[^)\s]*)\)", re.M | re.S)
 
@@ -32,7 +30,7 @@ def with_links_to_repository(page, repository):
 
 
 def main():
-    repository = ADDRESS.search((ROOT / "README.md").read_text(encoding="utf-8"))[1]
+    repository = subprocess.check_output([ROOT / "scripts/repository-url.sh"], text=True).strip()
     shutil.rmtree(WORK, ignore_errors=True)
     shutil.copytree(DOCS, WORK / "docs")
     settings = CONFIGURATION.read_text().replace("[project]\n", '[project]\nrepo_url = "%s"\n' % repository)

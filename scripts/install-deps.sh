@@ -14,7 +14,7 @@ build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libzstd-
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The two libraries are for rsyslog.
 test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4 protobuf-compiler
-    libprotobuf-dev age zstd)
+    libprotobuf-dev age zstd gnupg)
 
 packing=(debhelper python3)
 # The images take their authorities, OpenSSL's settings and the time zones from this system.

@@ -36,11 +36,8 @@ documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UP
 printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"
 cp -r "${documents[@]}" plugins deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
 rm -r "$source"/deploy/{debian,program.c}
-mkdir "$source/monitoring"
-cp deploy/prometheus/{alerts,recording}.yml deploy/grafana/moonraft.json "$source/monitoring/"
 cp config/*.toml "$source/config/"
 cp scripts/cluster.sh "$source/scripts/"
-cp -r deploy/proxies "$source/config/"
 mkdir "$source/bin"
 scripts/link-program.sh "$source/bin/moonraft"
 ln -s moonraft "$source/bin/moonctl"
@@ -83,11 +80,10 @@ rm -f "$work"/moonraft_*.{buildinfo,changes}
 name="moonraft-$version-linux-$architecture"
 installed="$source/debian/moonraft"
 rm -rf "${work:?}/$name"
-mkdir -p "$work/$name/systemd"
+mkdir "$work/$name"
 cp -r "$installed/usr/bin" "$installed/usr/share/moonraft/plugins" "$source/config" "$work/$name/"
-cp -r "$source/manual" "$source/monitoring" "$source/scripts" "$work/$name/"
+cp -r "$source/manual" "$source/scripts" "$work/$name/"
 cp -r "${documents[@]/#/$source/}" LICENSE deploy/debian/copyright "$work/$name/"
-cp deploy/systemd/* "$work/$name/systemd/"
 symbols="$source/debian/.debhelper/moonraft/dbgsym-root/usr/lib/debug"
 
 archive() { # FILE FOLDER NAME...

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs lint, both builds, the unit tests, and then the tests of the release build: plugins, simulator, library and end-to-end.
+# Runs lint and the tests of the release build: plugins, chart, simulator, end-to-end and library. The debug build and the
+# unit tests run beside them.
 #
 #   test.sh          what CI runs
 #   test.sh --long   the slow variations
@@ -14,7 +15,8 @@ debug=(--scratch-path .build-debug -debug-info-format none)
 failed=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
-trap 'head -n 12 "$TEST_FAILURES"; rm -f "$TEST_FAILURES"' EXIT
+background_log="$(mktemp)"
+trap 'head -n 12 "$TEST_FAILURES"; rm -f "$TEST_FAILURES" "$background_log"' EXIT
 
 stage() {
     local name="$1" started=$SECONDS
@@ -23,13 +25,31 @@ stage() {
     echo "== $name: $((SECONDS - started)) s${failed[*]:+; failed so far: ${failed[*]}}"
 }
 
-# Both at once, because each often has work for only one core. They share the resolved versions, so those come first.
-build() {
-    swift package --scratch-path .build-debug resolve || return 1
-    nice scripts/swift-build.sh --build-tests "${debug[@]}" &
-    local tests=$! status=0
-    scripts/build.sh || status=1
-    wait $tests && return $status
+# Both builds share the resolved versions, so those come first.
+resolve() {
+    swift package --scratch-path .build-debug resolve
+}
+
+debug_build() {
+    nice scripts/swift-build.sh --build-tests "${debug[@]}"
+}
+
+unit_tests() {
+    debug_build && nice scripts/watch-tests.py swift test --skip-build "${debug[@]}"
+}
+
+# The release build and the end-to-end tests often have work for only one core, so this command gets the other.
+in_background() {
+    # A shell starts a background job with SIGINT ignored, and Ctrl-C would leave it running.
+    (trap - INT && "$@") >"$background_log" 2>&1 &
+    background=$!
+}
+
+wait_for_background() {
+    local status=0
+    wait "$background" || status=$?
+    cat "$background_log"
+    return $status
 }
 
 # Hash tables differ between processes. The same seeds must still give the same runs.
@@ -59,7 +79,7 @@ costs() {
 }
 
 if [ "${1:-}" = --long ]; then
-    build || exit 1
+    resolve && scripts/build.sh && debug_build || exit 1
     stage "instructions and allocations" costs
     stage ThreadSanitizer scripts/test-threads.sh
     stage soak scripts/torture.sh soak
@@ -75,14 +95,17 @@ if [ "${1:-}" = --long ]; then
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
-    stage builds build
-    [[ " ${failed[*]} " != *" builds "* ]] || exit 1
-    stage "unit tests" scripts/watch-tests.py swift test --skip-build "${debug[@]}"
-    stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
-    stage chart scripts/test-chart.sh
-    stage simulation simulate 200
+    resolve || exit 1
+    in_background unit_tests
+    stage "release build" scripts/build.sh
+    if [[ " ${failed[*]} " != *" release build "* ]]; then
+        stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+        stage chart scripts/test-chart.sh
+        stage simulation simulate 200
+        stage "end-to-end tests" end_to_end bin -m "not long"
+    fi
+    stage "debug build and unit tests" wait_for_background
     stage library scripts/watch-tests.py scripts/test-library.sh
-    stage "end-to-end tests" end_to_end bin -m "not long"
 fi
 
 [ ${#failed[@]} -eq 0 ]

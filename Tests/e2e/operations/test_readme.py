@@ -1,12 +1,14 @@
 """The tour of README.md works as it is printed: a shell runs its commands, and a browser watches the console."""
 
 import os
+import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
 from browser import CHROMIUM, Browser
-from harness import ROOT, SERVER_BINARY
+from harness import ROOT, SERVER_BINARY, eventually
 from tour import Tour
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")]
@@ -38,3 +40,16 @@ def test_the_cluster_script_fails_and_says_why_if_no_member_starts(tmp_path):
                             capture_output=True, text=True, timeout=60)
     assert result.returncode == 1
     assert "n2 ended with code" in result.stdout and "plenty" in result.stdout, result.stdout
+
+
+def test_the_cluster_script_reports_two_members_that_end_together_and_ctrl_c_stops_the_third(tmp_path):
+    with Tour(tmp_path) as tour:
+        *killed, survivor = tour.member_processes()
+        for process in killed:
+            os.kill(process, signal.SIGKILL)
+        eventually(lambda: tour.output.read_text().count("ended with code 137") == 2, 20)
+        assert Path("/proc/%d" % survivor).exists()
+
+        os.killpg(tour.process.pid, signal.SIGINT)
+        assert tour.process.wait(30) == 130
+        assert not Path("/proc/%d" % survivor).exists()

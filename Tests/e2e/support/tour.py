@@ -29,8 +29,10 @@ class Tour:
         config = self.directory / "cluster.toml"
         config.write_text(self.moved((ROOT / "config/cluster.toml").read_text()))
         settings = {"CONFIG": str(config), "DATA": str(self.directory / "data"), "SERVER": str(SERVER_BINARY)}
-        self.process = subprocess.Popen([ROOT / "scripts/cluster.sh"], env={**os.environ, **settings},
-                                        stdout=subprocess.DEVNULL)
+        self.output = self.directory / "cluster.out"
+        with self.output.open("w") as output:
+            self.process = subprocess.Popen([ROOT / "scripts/cluster.sh"], env={**os.environ, **settings}, stdout=output,
+                                            start_new_session=True)
         try:
             eventually(lambda: self.ctl("endpoint", "health", "--cluster", check=False).returncode == 0, 40)
         except BaseException:
@@ -41,6 +43,9 @@ class Tour:
     def __exit__(self, *_):
         self.process.terminate()
         self.process.wait(30)
+
+    def member_processes(self):
+        return [int(number) for number in re.findall(r"process (\d+)$", self.output.read_text(), re.MULTILINE)]
 
     def ctl(self, *arguments, **options):
         return run([moonctl_binary(), "--endpoints", self.address, *arguments], timeout=60, **options)
