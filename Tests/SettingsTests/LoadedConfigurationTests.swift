@@ -250,7 +250,13 @@ func failure(
     @Test func sizesThatAreNotGivenFollowThoseThatAre() throws {
         let storage = try load(nil, ["--max-request-bytes=104857600", "--quota-backend-bytes=137438953472"])
             .configuration.storage
-        #expect(storage.walSegmentBytes > 100 << 20 && storage.mapBytes == 128 << 30)
+        #expect(storage.walSegmentBytes > 100 << 20 && storage.mapBytes == 256 << 30)
+    }
+
+    @Test func aMapWithoutRoomAboveTheQuotaIsWarnedAbout() throws {
+        let tight = try load("[storage]\nmap-size = \"64GiB\"\nquota = \"60GiB\"", [])
+        #expect(tight.warnings.contains { $0.hasPrefix("storage.map-size is less than twice storage.quota") })
+        #expect(try load("[storage]\nquota = \"60GiB\"", []).warnings.isEmpty)
     }
 
     private func automatic(_ mode: String, _ retention: String) -> String {

@@ -79,7 +79,7 @@ extension EtcdFlags {
         Rule(names: ["experimental-compact-hash-check-enabled"], isBoolean: true, otherwise: hashes),
         Rule(
             names: ["downgrade-check-time", "experimental-downgrade-check-time"], accepted: ["5s"],
-            otherwise: .noted("there is no earlier version to go back to")),
+            otherwise: .noted("Moonraft goes back to a release without the Downgrade call")),
 
         // Members and leases.
         Rule(

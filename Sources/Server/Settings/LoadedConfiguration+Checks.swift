@@ -164,6 +164,9 @@ extension LoadedConfiguration {
     /// The overhead of a log record beyond its request.
     private static let recordOverheadBytes = 64 << 10
 
+    /// The quota counts only pages in use. The file also has free pages, and a member stops when its map is full.
+    private static let mapBytesPerQuotaByte = 2
+
     private mutating func checkSizes() throws(ConfigurationError) {
         let request = configuration.limits.maxRequestBytes
         if origin(of: "storage.wal-segment-size") == .standard {
@@ -171,7 +174,7 @@ extension LoadedConfiguration {
             configuration.storage.walSegmentBytes = max(configuration.storage.walSegmentBytes, needed)
         }
         if let quota = configuration.storage.quotaBytes, origin(of: "storage.map-size") == .standard {
-            configuration.storage.mapBytes = max(configuration.storage.mapBytes, quota)
+            configuration.storage.mapBytes = max(configuration.storage.mapBytes, Self.mapBytesPerQuotaByte * quota)
         }
         guard configuration.storage.walSegmentBytes % 8 == 0 else {
             throw failure("storage.wal-segment-size", "must be a multiple of 8 bytes")
@@ -190,6 +193,15 @@ extension LoadedConfiguration {
                 """
                 \(SettingText.text(size: quota)) is more than storage.map-size \
                 (\(SettingText.text(size: configuration.storage.mapBytes))), which the database cannot outgrow
+                """)
+        }
+        if let quota = configuration.storage.quotaBytes,
+            Self.mapBytesPerQuotaByte * quota > configuration.storage.mapBytes
+        {
+            warnings.append(
+                """
+                storage.map-size is less than twice storage.quota, so a full database may stop the member before \
+                it raises the NOSPACE alarm
                 """)
         }
         let limits = configuration.transport.connection

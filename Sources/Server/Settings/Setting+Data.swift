@@ -26,7 +26,7 @@ extension Setting {
             "storage.checksums", \.storage.checksums,
             """
             Whether the records in the database have checksums. A member converts its database in the background. Switch \
-            this off only to go back to a release that cannot read them.
+            this off only to go back, by way of 0.5, to an older release.
             """),
         .boolean(
             "storage.compression", \.storage.compression,
@@ -46,7 +46,7 @@ extension Setting {
             "storage.map-size", \.storage.mapBytes, in: (16 << 20)...(16 << 40),
             """
             Address space reserved for the database file, which can never grow beyond it. Costs no memory or disk by \
-            itself. At least the quota.
+            itself. At least the quota. If it is not set, it grows to twice the quota.
             """),
         .duration(
             "storage.reader-timeout", \.storage.readerTimeout, in: .seconds(1)...(.seconds(3600)),
