@@ -13,6 +13,7 @@ import sys
 import tempfile
 import threading
 import time
+import traceback
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -33,6 +34,9 @@ OWN_BINDINGS = """
 name = "owner"
 match = { prefixes = ["/owned/"] }
 """
+LEASE_SECONDS = 2
+#: A failed round fails the run. But a run of hours still measures the growth, unless so many fail.
+MAX_FAILED_ROUNDS = 100
 MiB = 1 << 20
 #: How much more a member may use in the last third of the run than in the middle one.
 TOLERATED = {"memory": 1 * MiB, "files": 4, "threads": 1, "data directory": 3 * MiB}
@@ -72,7 +76,14 @@ class Mix:
         with self.member(number).client("app") as client, client.watch() as stream:
             key = b"/policy/sessions/%d" % number
             stream.open(key)
-            client.put(key, b"x", lease=client.grant(2).ID)
+            start = time.monotonic()
+            try:
+                client.put(key, b"x", lease=client.grant(LEASE_SECONDS).ID)
+            except grpc.RpcError as error:
+                # On a busy machine, the lease can expire between the two calls.
+                if error.code().name == "NOT_FOUND" and time.monotonic() - start >= LEASE_SECONDS:
+                    return print(time.strftime("%T"), "a lease expired before its put", flush=True)
+                raise
             stream.events(1)
 
     def traffic(self, number):
@@ -106,21 +117,26 @@ class Mix:
         self.production.ctl("plugin", "activate")
 
 
-def repeat(work, stop):
-    try:
-        for number in itertools.count():
-            if stop.is_set():
-                return number
+def repeat(work, stop, failures):
+    for number in itertools.count():
+        if stop.is_set():
+            return number
+        try:
             work(number)
-    finally:
-        stop.set()
+        except Exception:
+            print(time.strftime("%T"), traceback.format_exc(), flush=True)
+            failures.append("%s %d" % (work.__name__, number))
+            if len(failures) >= MAX_FAILED_ROUNDS:
+                stop.set()
 
 
 def soak(production, seconds):
-    """Returns the samples of each member, one for each second."""
+    """Returns the samples of each member, one for each second, and the rounds that failed."""
+    failures = []
     mix, stop, samples = Mix(production), threading.Event(), {member.name: [] for member in production.members}
     with ThreadPoolExecutor(4) as pool:
-        jobs = {work.__name__: pool.submit(repeat, work, stop) for work in (mix.session, mix.traffic, mix.reload, mix.activation)}
+        kinds = (mix.session, mix.traffic, mix.reload, mix.activation)
+        jobs = {work.__name__: pool.submit(repeat, work, stop, failures) for work in kinds}
         try:
             end = time.monotonic() + seconds
             while not stop.wait(1) and time.monotonic() < end:
@@ -131,7 +147,9 @@ def soak(production, seconds):
     print("rounds:", ", ".join("%s %d" % (name, job.result()) for name, job in jobs.items()))
     for member in production.members:
         assert "plugins reloaded" in member.log_text(), member.tail()
-    return samples
+    if len(failures) >= MAX_FAILED_ROUNDS:
+        sys.exit("%d rounds have failed" % len(failures))
+    return samples, failures
 
 
 def main():
@@ -144,7 +162,7 @@ def main():
         own.write_text(OWN_BINDINGS)
         flags = [*FLAGS, "--config", str(own), "--plugins.folder", str(ROOT / "Benchmarks/plugins")]
         with Production(directory, flags) as production:
-            samples = soak(production.start(), options.seconds)
+            samples, failures = soak(production.start(), options.seconds)
     growing = []
     for member, measure in itertools.product(samples, TOLERATED):
         values = [sample[measure] for sample in samples[member]]
@@ -153,8 +171,9 @@ def main():
         print("%s %-15s %s%s" % (member, measure, " ".join(shown), " MiB" * (TOLERATED[measure] >= MiB)))
         if growth(values) > TOLERATED[measure]:
             growing.append("%s of %s" % (measure, member))
-    if growing:
-        sys.exit("still growing: " + ", ".join(growing))
+    problems = ["still growing: " + each for each in growing] + ["failed round: " + each for each in failures]
+    if problems:
+        sys.exit("\n".join(problems))
 
 
 if __name__ == "__main__":
