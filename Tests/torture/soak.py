@@ -147,6 +147,10 @@ def soak(production, seconds):
     print("rounds:", ", ".join("%s %d" % (name, job.result()) for name, job in jobs.items()))
     for member in production.members:
         assert "plugins reloaded" in member.log_text(), member.tail()
+    if failures:
+        # The directory is deleted at the end.
+        for member in production.members:
+            print("%s:\n%s" % (member.name, member.tail()))
     if len(failures) >= MAX_FAILED_ROUNDS:
         sys.exit("%d rounds have failed" % len(failures))
     return samples, failures

@@ -43,6 +43,9 @@ package final class PolicyEngine: Sendable {
     package let gateCount = Atomic(0)
     /// VMs of the current set that their event loops have not taken yet.
     private let spareChains = Mutex([SpareChain]())
+    /// Serializes reloads. Otherwise quick reloads of the member's own plugins could outdate the slower load of a shared
+    /// set again and again, while clients wait for that set.
+    private let reloadTurn = Mutex(())
     /// When revisions were written.
     package let times: WriteTimes
     /// Identifies this run of the process in audit records.
@@ -117,16 +120,18 @@ package final class PolicyEngine: Sendable {
     package func reload(
         _ own: [PluginBinding]? = nil, shared: SharedBindings? = nil, for change: PolicyChange
     ) throws -> PluginSet {
-        while true {
-            if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
-            let loaded = try load(own, shared: shared)
-            // The new set can open its sinks only after the old one has closed them. So the plugin thread switches first,
-            // and switches back if that fails.
-            try thread.replace(loaded.events, change)
-            // The cluster may have switched to another set in the meantime.
-            guard publish(loaded) else { continue }
-            logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
-            return loaded.set
+        try reloadTurn.withLock { _ in
+            while true {
+                if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
+                let loaded = try load(own, shared: shared)
+                // The new set can open its sinks only after the old one has closed them. So the plugin thread switches
+                // first, and switches back if that fails.
+                try thread.replace(loaded.events, change)
+                // The cluster may have switched to another set in the meantime.
+                guard publish(loaded) else { continue }
+                logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
+                return loaded.set
+            }
         }
     }
 

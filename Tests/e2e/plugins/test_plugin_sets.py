@@ -6,6 +6,7 @@ write through all members. Every value says by which plugin it was evaluated.
 
 import json
 import re
+import signal
 import threading
 
 import grpc
@@ -116,6 +117,33 @@ def test_one_member_that_cannot_load_a_set_stops_it(shared):
         assert member.client.put(b"x" * 6)
         assert failure(member.client.put, b"x" * 11)[1] == "plugin limit: too long"
     assert [s["state"] for s in shared.list()["sets"]] == ["active", "refused"]
+
+
+def test_reloads_without_a_pause_do_not_keep_a_member_from_loading_a_set(shared):
+    member = shared.cluster.list()[2]
+    own = Plugins(member.directory)
+    own.write("mine", ["admit_validate"], LIMIT % 99)
+    assert member.terminate() == 0
+    member.flags = ["--config", str(own.bind('[[plugin]]\nname = "mine"\norder = 7\n'))]
+    member.spawn()
+    eventually(lambda: refusal(member.client.put, b"x" * 100) == "plugin mine: too long", 20)
+    # This set needs much longer to load than the member's own plugin, so a reload always finishes first.
+    shared.push("limit", "admit_validate", "for _ = 1, 2000000 do end\n" + LIMIT % 10)
+
+    stopped = threading.Event()
+
+    def keep_reloading():
+        while not stopped.wait(0.002):
+            member.signal(signal.SIGHUP)
+
+    reloads = threading.Thread(target=keep_reloading)
+    reloads.start()
+    try:
+        shared.ctl("activate")
+        eventually(lambda: refusal(member.client.put, b"x" * 11) == "plugin limit: too long", 30)
+    finally:
+        stopped.set()
+        reloads.join()
 
 
 def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):
