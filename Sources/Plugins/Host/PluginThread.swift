@@ -37,8 +37,9 @@ package final class PluginThread: Sendable {
         case events
         case collect(@Sendable () -> Void)
         /// The callback gets nil, or the reason why the old set continues. It returns false if the new set is no longer
-        /// wanted.
-        case replace(Handover<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
+        /// wanted. An outdated set is skipped, and the callback gets nil.
+        case replace(
+            Handover<EventHooks>, PolicyChange, isOutdated: @Sendable () -> Bool, done: @Sendable (String?) -> Bool)
         case stop
     }
 
@@ -192,16 +193,22 @@ package final class PluginThread: Sendable {
         _ plugins: Handover<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void
     ) {
         jobs.post(
-            .replace(plugins, change) { problem in
-                problem.map(failed)
-                return true
-            })
+            .replace(
+                plugins, change, isOutdated: { false },
+                done: { problem in
+                    problem.map(failed)
+                    return true
+                }))
     }
 
     /// Replaces the plugin set and waits. If that fails or the thread stalls, the old one continues, and this throws.
-    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange) throws {
+    ///
+    /// - Parameter isOutdated: the thread asks it just before the switch, and keeps its set if the answer is true.
+    func replace(
+        _ plugins: Handover<EventHooks>, _ change: PolicyChange, unless isOutdated: @escaping @Sendable () -> Bool
+    ) throws {
         let replacement = Replacement()
-        jobs.post(.replace(plugins, change, replacement.finish))
+        jobs.post(.replace(plugins, change, isOutdated: isOutdated, done: replacement.finish))
         while replacement.isPending {
             usleep(1_000)
             if let stall = watchdog.stall { _ = replacement.finish(stall) }
@@ -272,7 +279,8 @@ package final class PluginThread: Sendable {
                     plugins.collectMetrics()
                     publish(deliveries)
                     done()
-                case .replace(let new, let change, let done):
+                case .replace(_, _, let isOutdated, let done) where isOutdated(): _ = done(nil)
+                case .replace(let new, let change, _, let done):
                     watchdog.begin(.reload)
                     deliveries.store(plugins)
                     plugins = replace(plugins, by: new.value, change, view, done)

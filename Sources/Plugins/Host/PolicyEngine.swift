@@ -126,8 +126,10 @@ package final class PolicyEngine: Sendable {
                 let loaded = try load(own, shared: shared)
                 // The new set can open its sinks only after the old one has closed them. So the plugin thread switches
                 // first, and switches back if that fails.
-                try thread.replace(loaded.events, change)
-                // The cluster may have switched to another set in the meantime.
+                //
+                // The cluster may have switched to another set in the meantime. The thread must not leave that set, or
+                // it would drop the audit records of the requests that use it.
+                try thread.replace(loaded.events, change, unless: { [holder] in holder.current !== loaded.previous })
                 guard publish(loaded) else { continue }
                 logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
                 return loaded.set
@@ -150,6 +152,8 @@ package final class PolicyEngine: Sendable {
         package let set: PluginSet
         /// The generation of the set that it can replace.
         package let generation: UInt64
+        /// The set that was in use when this one was loaded. Once it is not, `generation` has passed too.
+        let previous: PluginSet
         /// The VMs for the plugin thread, and for each event loop.
         package let events: Handover<EventHooks>
         let chains: [SpareChain]
@@ -165,7 +169,7 @@ package final class PolicyEngine: Sendable {
             bindings: own ?? old.own.map(\.binding), directory: directory, environment: environment, shared: newest,
             previous: old)
         return Loaded(
-            set: set, generation: generation, events: try thread.prepare(set),
+            set: set, generation: generation, previous: old, events: try thread.prepare(set),
             chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in
                 SpareChain(set: set, chain: Handover(HookChain(set)))
             })

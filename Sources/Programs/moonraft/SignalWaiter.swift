@@ -9,6 +9,8 @@ struct SignalWaiter {
     static let shortWait = Duration.milliseconds(20)
     static let longWait = Duration.milliseconds(500)
 
+    private static let stops = [SIGTERM, SIGINT]
+
     private var set = sigset_t()
 
     init(_ signals: [Int32]) {
@@ -17,8 +19,16 @@ struct SignalWaiter {
         pthread_sigmask(SIG_BLOCK, &set, nil)
     }
 
-    /// Nil if no signal has arrived.
+    /// Nil if no signal has arrived. A request to stop comes first.
     func wait(atMost limit: Duration) -> Int32? {
+        // The kernel returns the lowest number first, so repeated reloads would put off a stop without end.
+        var stops = sigset_t()
+        sigemptyset(&stops)
+        for number in Self.stops { sigaddset(&stops, number) }
+        return Self.wait(for: stops, atMost: .zero) ?? Self.wait(for: set, atMost: limit)
+    }
+
+    private static func wait(for set: sigset_t, atMost limit: Duration) -> Int32? {
         var set = set
         var timeout = timespec(
             tv_sec: Int(limit.wholeSeconds), tv_nsec: Int((limit - .seconds(limit.wholeSeconds)).wholeNanoseconds))
@@ -27,5 +37,5 @@ struct SignalWaiter {
     }
 
     /// Waits for SIGTERM or SIGINT. Another signal ends the wait too.
-    func isAskedToStop(within limit: Duration) -> Bool { [SIGTERM, SIGINT].contains(wait(atMost: limit)) }
+    func isAskedToStop(within limit: Duration) -> Bool { wait(atMost: limit).map(Self.stops.contains) ?? false }
 }
