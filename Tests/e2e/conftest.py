@@ -22,6 +22,7 @@ def pytest_configure(config):
         "markers", "etcd_differs(reason, before=None, run=True): etcd fails this test, in every release or before the "
         "named one; run there as a strict expected failure, unless run is false (it fails by chance)")
     config.addinivalue_line("markers", "long: a slow variation, which only `make test-long` runs")
+    config.addinivalue_line("markers", "release_speed: a debug build is too slow for this test")
     config.addinivalue_line("markers", "profiles: the tests of `server` also run on the production profile")
     config.addinivalue_line("markers", "single_member(reason): not on the production profile")
 

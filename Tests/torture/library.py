@@ -114,6 +114,9 @@ def main():
             os.environ, FAULT_RUN_ENDPOINTS=",".join(endpoints), FAULT_RUN_END=str(end), FAULT_RUN_PASSWORD=str(password),
             FAULT_RUN_AUTHORITY=authority.path("ca.crt")))
         try:
+            # The test expects faults only after its first write.
+            with accounts.sign_in_again(Client(cluster.wait_leader().address)) as root:
+                eventually(lambda: root.get(b"start") or test.poll() is not None, 120)
             deadline = time.monotonic() + options.seconds
             while time.monotonic() < deadline and test.poll() is None:
                 time.sleep(chance.uniform(1, 3))

@@ -114,6 +114,7 @@ def test_a_revocation_shows_the_keys_of_the_puts_that_race_with_it(cluster, foll
 
 
 @pytest.mark.parametrize("end", ["revocation", "expiry"])
+@pytest.mark.release_speed
 def test_a_large_lease_shows_its_own_keys_and_not_those_between_them(follower, end):
     client = follower.client
     lease = client.grant(600 if end == "revocation" else 3).ID

@@ -4,6 +4,7 @@ Method: three members without plugins of their own; `moonctl plugin` pushes smal
 write through all members. Every value says by which plugin it was evaluated.
 """
 
+import contextlib
 import json
 import re
 import signal
@@ -15,7 +16,7 @@ import pytest
 from accounts import add_user, password, switch_on
 from clusters import http_status
 from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, run
-from plugin_files import Plugins, reload, replace
+from plugin_files import AUDITOR, Plugins, reload, replace
 from plugin_sets import LIMIT, shared
 from receivers import Webhook
 from restores import restored
@@ -27,6 +28,8 @@ STAMP = 'return { admit_mutate = function(req) for _, op in req:ops() do op:set_
 HIDE = 'return { authz = function(req) if req.key == "secret" then return false, "not yours" end end }'
 #: What a client hears of an authz hook.
 HIDDEN = "etcdserver: permission denied"
+OWN_BINDING = '[[plugin]]\nname = "mine"\norder = 7\n'
+SLOW_START = "for _ = 1, 2000000 do end\n"
 
 
 def refusal(call, *arguments):
@@ -119,17 +122,19 @@ def test_one_member_that_cannot_load_a_set_stops_it(shared):
     assert [s["state"] for s in shared.list()["sets"]] == ["active", "refused"]
 
 
-def test_reloads_without_a_pause_do_not_keep_a_member_from_loading_a_set(shared):
-    member = shared.cluster.list()[2]
+def with_own_plugin(member):
+    """Restarts a member with a plugin in its own files, so that it reloads at SIGHUP."""
     own = Plugins(member.directory)
     own.write("mine", ["admit_validate"], LIMIT % 99)
     assert member.terminate() == 0
-    member.flags = ["--config", str(own.bind('[[plugin]]\nname = "mine"\norder = 7\n'))]
+    member.flags = ["--config", str(own.bind(OWN_BINDING))]
     member.spawn()
     eventually(lambda: refusal(member.client.put, b"x" * 100) == "plugin mine: too long", 20)
-    # This set needs much longer to load than the member's own plugin, so a reload always finishes first.
-    shared.push("limit", "admit_validate", "for _ = 1, 2000000 do end\n" + LIMIT % 10)
+    return own
 
+
+@contextlib.contextmanager
+def reloads_without_a_pause(member):
     stopped = threading.Event()
 
     def keep_reloading():
@@ -139,11 +144,48 @@ def test_reloads_without_a_pause_do_not_keep_a_member_from_loading_a_set(shared)
     reloads = threading.Thread(target=keep_reloading)
     reloads.start()
     try:
-        shared.ctl("activate")
-        eventually(lambda: refusal(member.client.put, b"x" * 11) == "plugin limit: too long", 30)
+        yield
     finally:
         stopped.set()
         reloads.join()
+
+
+def test_reloads_without_a_pause_put_off_neither_a_new_set_nor_a_stop(shared):
+    member = shared.cluster.list()[2]
+    with_own_plugin(member)
+    # This set needs much longer to load than the member's own plugin, so a reload would always finish first.
+    shared.push("limit", "admit_validate", SLOW_START + LIMIT % 10)
+    with reloads_without_a_pause(member):
+        shared.ctl("activate")
+        eventually(lambda: refusal(member.client.put, b"x" * 11) == "plugin limit: too long", 30)
+        assert member.terminate() == 0
+
+
+def test_a_reload_that_an_activation_overtakes_loses_no_audit_record(shared):
+    leader = shared.cluster.wait_leader()
+    member, late = [each for each in shared.cluster.list() if each is not leader]
+    own = with_own_plugin(member)
+    own.write("slow", ["admit_validate"], SLOW_START + LIMIT % 99)
+    shared.plugins.write("limit", ["admit_validate"], LIMIT % 50)
+    shared.plugins.write("trail", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]')
+    shared.ctl("push", *map(str, shared.plugins.folder.iterdir()))
+
+    # The activation waits for the frozen member. Meanwhile a long reload begins, whose second attempt fails, because it
+    # binds an id of the new set.
+    late.freeze()
+    activation = threading.Thread(target=shared.ctl, args=["activate"], kwargs={"via": leader})
+    activation.start()
+    eventually(lambda: "checking a plugin set" in member.log_text(), 20)
+    slow = "".join('[[plugin]]\nname = "slow"\nid = "slow-%d"\norder = %d\n' % (n, 10 + n) for n in range(24))
+    own.bind(OWN_BINDING + slow + '[[plugin]]\nname = "mine"\nid = "limit"\norder = 8\n')
+    member.signal(signal.SIGHUP)
+    late.wake()
+    activation.join()
+    eventually(lambda: "reloaded" in member.log_text(), 60)
+
+    assert refusal(member.client.put, b"x" * 51).startswith("plugin limit: too long")
+    member.client.put(b"after-the-reload")
+    eventually(lambda: "after-the-reload" in (member.data / "sinks/audit.log").read_text(), 20)
 
 
 def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):

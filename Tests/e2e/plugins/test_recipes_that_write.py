@@ -175,6 +175,7 @@ def test_a_nightly_clean_up(tmp_path, binary):
         eventually(lambda: list(contents(client, b"/reports/").values()) == [new.decode()] * 500, 60)
 
 
+@pytest.mark.release_speed
 def test_a_total_for_each_team(cluster):
     client = cluster.serving()[0].client
     brief, lasting = client.grant(2).ID, client.grant(600).ID

@@ -457,6 +457,7 @@ def test_a_name_that_is_too_long(tmp_path):
     old.stop()
 
 
+@pytest.mark.release_speed
 def test_the_times_of_many_leases(tmp_path):
     """etcd tells them one by one, and must not stay closed for so long."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
@@ -491,6 +492,7 @@ def when_closed(old, strike):
         strike()
 
 
+@pytest.mark.release_speed
 def test_a_tool_killed_in_the_cut_over(tmp_path):
     """The next run opens etcd at once, and what the killed one had sent can no longer open the new cluster."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
