@@ -77,8 +77,6 @@ import Testing
 
     @Test func logLinesAreLimited() throws {
         let fixture = try PluginFixture()
-        // On a busy machine, a slow call would add a line.
-        fixture.environment.limits.slowNanoseconds = .max
         let loop = try fixture.loop(
             hook: "admit_validate", body: "for i = 1, 150 do log.info('line', {i = i, k = a.key}) end print('x', 1)")
         #expect(loop.validate(put("/a"), alice) == .allow)

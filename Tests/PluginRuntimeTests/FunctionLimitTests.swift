@@ -11,7 +11,6 @@ import Testing
 
     init() throws {
         fixture = try PluginFixture()
-        fixture.environment.limits.slowNanoseconds = .max
     }
 
     @Test func warningsAndAnnotationsAreCountedAndCut() throws {

@@ -12,7 +12,6 @@ import Testing
 
     init() throws {
         fixture = try PluginFixture()
-        fixture.environment.limits.slowNanoseconds = .max
     }
 
     /// The series that are not 0, as `name label… value`, without those that depend on the machine.

@@ -20,6 +20,8 @@ final class PluginFixture {
         environment = PluginEnvironment(configurationDirectory: root, sinkDirectory: root + "/sinks")
         // A debug build on a busy machine can exceed the usual time. Tests of the time budget set their own.
         environment.limits.defaultNanoseconds = environment.limits.maxNanoseconds
+        // For the same reason any hook can be slow, and the warning would take the place of the lines that a test expects.
+        environment.limits.slowNanoseconds = .max
         let clock = clock
         let log = log
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })
