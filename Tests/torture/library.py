@@ -5,6 +5,7 @@ of its beginning. The arguments after -- are the command that runs that test. sc
 """
 
 import argparse
+import contextlib
 import os
 import random
 import subprocess
@@ -12,6 +13,8 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+
+import grpc
 
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
@@ -31,6 +34,18 @@ name = "audit-log"
 name = "quota"
 config.rules = [{ prefix = "k/", keys = 10_000_000 }]
 """
+
+
+class EtcdCluster(Cluster):
+    """Newer releases of etcd tell their status only to a user, and forget its token at a restart."""
+
+    def statuses(self, timeout=0.7):
+        answers = super().statuses(timeout)
+        for member in set(self.serving()) - set(answers):
+            with contextlib.suppress(grpc.RpcError):
+                login = member.client.call("Auth.Authenticate", name="root", password=accounts.password("root"), timeout=2)
+                member.client.metadata = accounts.bearing(login.token)
+        return answers
 
 
 def secure(cluster, directory, authority):
@@ -101,7 +116,7 @@ def main():
     parser.add_argument("command", nargs="+")
     options = parser.parse_args()
     chance, faults = random.Random(options.seed), []
-    with tempfile.TemporaryDirectory(prefix="library-") as directory, Cluster(directory) as cluster:
+    with tempfile.TemporaryDirectory(prefix="library-") as directory, (EtcdCluster if IS_ETCD else Cluster)(directory) as cluster:
         end, password, authority = Path(directory) / "end", Path(directory) / "password", Authority(Path(directory) / "authority")
         endpoints = secure(cluster, Path(directory), authority)
         with Client(cluster.start().wait_leader().address) as root:
