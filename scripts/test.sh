@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs lint and the tests of the release build: plugins, chart, simulator, end-to-end and library. The debug build and the
-# unit tests run beside them.
+# Runs lint, the tests of the release build (plugins, chart, simulator, end-to-end), the unit tests and the library's tests.
+# The debug build runs in the background meanwhile.
 #
 #   test.sh          what CI runs
 #   test.sh --long   the slow variations
@@ -32,10 +32,6 @@ resolve() {
 
 debug_build() {
     nice scripts/swift-build.sh --build-tests "${debug[@]}"
-}
-
-unit_tests() {
-    debug_build && nice scripts/watch-tests.py swift test --skip-build "${debug[@]}"
 }
 
 # The release build and the end-to-end tests often have work for only one core, so this command gets the other.
@@ -102,7 +98,7 @@ else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
     resolve || exit 1
-    in_background unit_tests
+    in_background debug_build
     stage "release build" scripts/build.sh
     if [[ " ${failed[*]} " != *" release build "* ]]; then
         stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
@@ -110,7 +106,10 @@ else
         stage simulation simulate 200
         stage "end-to-end tests" end_to_end bin -m "not long"
     fi
-    stage "debug build and unit tests" wait_for_background
+    stage "debug build" wait_for_background
+    [[ " ${failed[*]} " != *" build "* ]] || exit 1
+    # These need both cores, and some of them miss their deadlines beside the end-to-end tests.
+    stage "unit tests" scripts/watch-tests.py swift test --skip-build "${debug[@]}"
     stage library scripts/watch-tests.py scripts/test-library.sh
 fi
 

@@ -13,7 +13,7 @@ import Testing
 extension BlockingStream {
     /// The next message within five seconds. Nil if the stream ends or nothing comes.
     func next<Message: SwiftProtobuf.Message>(_ type: Message.Type = Message.self) throws -> Message? {
-        guard case .message(let bytes) = receive(timeout: .seconds(5)) else { return nil }
+        guard case .message(let bytes) = receive(timeout: .seconds(30)) else { return nil }
         return try Message(serializedBytes: bytes)
     }
 }
