@@ -11,7 +11,7 @@ import Testing
 @testable import MoonraftAPI
 
 extension BlockingStream {
-    /// The next message within five seconds. Nil if the stream ends or nothing comes.
+    /// The next message within 30 seconds. Nil if the stream ends or nothing comes.
     func next<Message: SwiftProtobuf.Message>(_ type: Message.Type = Message.self) throws -> Message? {
         guard case .message(let bytes) = receive(timeout: .seconds(30)) else { return nil }
         return try Message(serializedBytes: bytes)
