@@ -169,6 +169,15 @@ import Testing
         #expect(fixture.logged("slow hook") == ["warn hook=authz microseconds=\(microseconds)"])
     }
 
+    @Test func theWarningAboutASlowCallTakesNoLogLineFromTheScript() throws {
+        fixture.environment.limits.slowNanoseconds = 0
+        fixture.environment.limits.nanosecondsPerByte = 0
+        let loop = try fixture.loop(hook: "authz", body: "log.info('called')")
+        for _ in 0..<3 { _ = loop.authorize(put("/a"), alice) }
+        #expect(fixture.logged("slow hook").count == 1)
+        #expect(fixture.logged("called").count == 3)
+    }
+
     @Test func theStatusShowsAWarningForAnHour() throws {
         let loop = try fixture.loop(hook: "authz", body: "return false, a.key", binding: "mode = \"warn\"")
         var warning: String? { loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic()) }

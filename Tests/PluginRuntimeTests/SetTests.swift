@@ -33,15 +33,15 @@ import Testing
         try fixture.write("plugins/q/init.lua", "return { health = 1 }")
         let old = holder.current
         #expect(throws: PluginError.self) {
-            _ = holder.replace(try fixture.load(toml, previous: holder.current), since: 1)
+            _ = holder.replace(old, by: try fixture.load(toml, previous: old))
         }
         #expect(holder.current === old && holder.generation == 1)
         #expect(ask() == denied("v1 2"))
         try fixture.write("plugins/q/init.lua", "return { health = function() end }")
-        #expect(holder.replace(try fixture.load(toml, previous: holder.current), since: 1))
+        #expect(holder.replace(old, by: try fixture.load(toml, previous: old)))
         #expect(holder.generation == 2)
         // A set that was built on an earlier one comes too late.
-        #expect(!holder.replace(old, since: 1))
+        #expect(!holder.replace(old, by: try fixture.load(toml, previous: old)))
         // The store, series and counters of a plugin with the same id are kept.
         #expect(ask() == denied("v2 3"))
         #expect(holder.current.metricFamilies().first?.samples.first?.value == 3)

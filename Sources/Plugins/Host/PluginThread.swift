@@ -426,7 +426,7 @@ package final class PluginThread: Sendable {
         }
         do {
             let restored = try prepare(old.set).value
-            try restored.start(storeView: view)
+            restored.resume(storeView: view)
             write([record.completed(problem)], restored)
             return restored
         } catch {

@@ -46,6 +46,8 @@ package final class PolicyEngine: Sendable {
     /// Serializes reloads. Otherwise quick reloads of the member's own plugins could outdate the slower load of a shared
     /// set again and again, while clients wait for that set.
     private let reloadTurn = Mutex(())
+    /// A reload begins again if the cluster activates a set meanwhile.
+    private static let maxReloadAttempts = 5
     /// When revisions were written.
     package let times: WriteTimes
     /// Identifies this run of the process in audit records.
@@ -121,7 +123,7 @@ package final class PolicyEngine: Sendable {
         _ own: [PluginBinding]? = nil, shared: SharedBindings? = nil, for change: PolicyChange
     ) throws -> PluginSet {
         try reloadTurn.withLock { _ in
-            while true {
+            for _ in 0..<Self.maxReloadAttempts {
                 if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
                 let loaded = try load(own, shared: shared)
                 // The new set can open its sinks only after the old one has closed them. So the plugin thread switches
@@ -129,11 +131,12 @@ package final class PolicyEngine: Sendable {
                 //
                 // The cluster may have switched to another set in the meantime. The thread must not leave that set, or
                 // it would drop the audit records of the requests that use it.
-                try thread.replace(loaded.events, change, unless: { [holder] in holder.current !== loaded.previous })
+                try thread.replace(loaded.events, change, unless: { [self] in isOutdated(loaded) })
                 guard publish(loaded) else { continue }
                 logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
                 return loaded.set
             }
+            throw PluginError(message: "the cluster has activated another set during each attempt; reload again")
         }
     }
 
@@ -150,9 +153,7 @@ package final class PolicyEngine: Sendable {
     /// A checked set that is not in use yet. Its VMs have run `init`, so the switch keeps no request waiting.
     package struct Loaded: Sendable {
         package let set: PluginSet
-        /// The generation of the set that it can replace.
-        package let generation: UInt64
-        /// The set that was in use when this one was loaded. Once it is not, `generation` has passed too.
+        /// The set that was in use when this one was loaded. It is the only one that this one can replace.
         let previous: PluginSet
         /// The VMs for the plugin thread, and for each event loop.
         package let events: Handover<EventHooks>
@@ -161,7 +162,6 @@ package final class PolicyEngine: Sendable {
 
     /// Loads and checks a set without replacing the current one.
     package func load(_ own: [PluginBinding]? = nil, shared: SharedBindings? = nil) throws -> Loaded {
-        let generation = holder.generation
         let old = holder.current
         var newest = old.shared
         if let shared, shared.activation >= newest?.activation ?? 0 { newest = shared }
@@ -169,11 +169,14 @@ package final class PolicyEngine: Sendable {
             bindings: own ?? old.own.map(\.binding), directory: directory, environment: environment, shared: newest,
             previous: old)
         return Loaded(
-            set: set, generation: generation, previous: old, events: try thread.prepare(set),
+            set: set, previous: old, events: try thread.prepare(set),
             chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in
                 SpareChain(set: set, chain: Handover(HookChain(set)))
             })
     }
+
+    /// Whether another set was published since this one was loaded.
+    func isOutdated(_ loaded: Loaded) -> Bool { holder.current !== loaded.previous }
 
     /// Starts the plugins of a new shared set as a dry run.
     ///
@@ -193,9 +196,9 @@ package final class PolicyEngine: Sendable {
     }
 
     /// - Parameter first: runs before other threads see the set.
-    /// - Returns: false if another set was published since this one was loaded.
+    /// - Returns: false if the loaded set is outdated.
     private func publish(_ loaded: Loaded, first: () -> Void = {}) -> Bool {
-        let isInUse = holder.replace(loaded.set, since: loaded.generation) {
+        let isInUse = holder.replace(loaded.previous, by: loaded.set) {
             first()
             spareChains.withLock { $0 = loaded.chains }
             node.follow(loaded.set.followedKeys)

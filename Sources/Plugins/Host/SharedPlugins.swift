@@ -204,11 +204,9 @@ package final class SharedPlugins: Sendable {
         private func evaluate(_ pending: PluginActivation, _ cluster: PluginState) {
             let hasResponded = pending.agreed.contains(owner.node.memberID)
             // The member's own bindings may have changed after it accepted the activation.
-            let isPrepared = owner.state.withLock { state in
-                state.prepared.map {
-                    $0.set.shared?.activation == pending.id && $0.generation == owner.engine.holder.generation
-                } ?? false
-            }
+            let prepared = owner.state.withLock { $0.prepared }
+            let isPrepared =
+                prepared.map { $0.set.shared?.activation == pending.id && !owner.engine.isOutdated($0) } ?? false
             if response?.activation != pending.id || (response?.rejection == "" && !isPrepared) {
                 response = (pending.id, prepare(pending, cluster))
             } else if hasResponded {

@@ -18,7 +18,7 @@ final class Reloader: Sendable {
     private let logger: Logger
     private let bus: EventBus
     private let reloaded: @Sendable (PluginSet) -> Void
-    /// Serializes reloads.
+    /// Held from reading the file until its set is in use, so an older version of the file cannot replace a newer one.
     private let turn = Mutex(())
     /// The packages that were last read, even in vain, with the versions of their Kubernetes volumes.
     private let tried: Mutex<[(directory: String, version: String?)]>

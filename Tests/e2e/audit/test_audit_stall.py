@@ -9,6 +9,7 @@ import shutil
 import threading
 import time
 
+import grpc
 import pytest
 
 from cluster import Cluster
@@ -93,6 +94,30 @@ def test_a_stall_stops_only_what_must_be_audited(start, call, config):
         recovers(member)
         assert client.get(b"/never") is None
         assert metric(member, "audit_dropped_total") == 0 and metric(member, "thread_stall_seconds") == 0
+
+
+def accepts_a_write(member):
+    try:
+        return member.client.put(b"/mended", b"v")
+    except grpc.RpcError:
+        return None
+
+
+def test_a_reload_while_the_audit_file_cannot_be_opened_does_not_stop_the_member(start):
+    member = start()
+    member.client.put(b"/before", b"v")
+    file, = (member.data / "sinks/audit").iterdir()
+    file.rename(file.with_name("rotated"))
+    file.mkdir()
+    assert "the old set stays" in reload(member)
+    assert member.client.get(b"/before")
+    assert failure(member.client.put, b"/never", b"v")[0] == "FAILED_PRECONDITION"
+    eventually(lambda: page(member, "/readyz")[0] == 503)
+
+    file.rmdir()
+    eventually(lambda: accepts_a_write(member), 20)
+    recovers(member)
+    assert member.client.get(b"/never") is None and "/after" in file.read_text()
 
 
 def test_the_audit_says_that_a_write_which_timed_out_has_failed(start):

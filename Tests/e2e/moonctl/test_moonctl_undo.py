@@ -95,6 +95,13 @@ def test_a_key_keeps_a_lease_that_lives_and_returns_without_one_that_is_gone_onl
     assert root.get(b"/c/gone").lease == 0
 
 
+def test_an_undo_to_a_point_before_all_keys_warns(member, root):
+    first = root.put(b"/young/a").header.revision
+    root.put(b"/young/b")
+    assert "deletes all of them" in undo(member, "/young/", "--to", first - 1).stderr
+    assert "deletes all of them" not in undo(member, "/young/", "--to", first).stderr
+
+
 def test_a_policy_rejects_one_key_and_the_others_return(member, root):
     root.put(b"/policy/few/a")
     root.put(b"/policy/few/b")

@@ -218,6 +218,7 @@ def test_a_set_that_forbids_everything_can_be_taken_back(shared):
 
 def test_a_rollback_does_not_remove_all_plugins(shared):
     assert "no such plugin set" in shared.refusal("rollback")
+    assert "plugin push` stores a set" in shared.refusal("activate")
     shared.put_in_force("limit", "admit_validate", LIMIT % 5)
     for member in shared.cluster.list():
         done = shared.ctl("rollback", via=member, check=False)

@@ -544,6 +544,25 @@ def test_a_member_struck_in_the_cut_over(tmp_path, number):
     old.stop()
 
 
+@pytest.mark.long
+def test_a_cut_over_that_keeps_failing_is_given_up(tmp_path):
+    """Each attempt stops the writes of etcd's clients."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    make_cut_over_slow(old)
+    tool = following(new.address, old.address, "--cut-over")
+    with old.client() as client:
+        for _ in range(5):
+            when_closed(old, lambda: new.signal(signal.SIGSTOP))
+            eventually(lambda: not closed(client), 15)
+            new.signal(signal.SIGCONT)
+        told = tool.communicate(timeout=60)[0].decode()
+        assert tool.returncode == 1 and "the cut-over has failed 5 times" in told
+        client.put(b"meanwhile", b"")
+    assert "the new cluster accepts writes" in end(following(new.address, old.address, "--cut-over"))
+    new.stop()
+    old.stop()
+
+
 @pytest.mark.skipif(not os.access(ETCD_34, os.X_OK), reason="etcd 3.4 is missing")
 @pytest.mark.long
 def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):

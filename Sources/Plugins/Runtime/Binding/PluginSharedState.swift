@@ -18,6 +18,7 @@ package final class PluginSharedState: Sendable {
     private let remoteSinks = Mutex([String: SinkDelivery]())
     private let logBucket = Mutex((tokens: -1.0, last: 0.0))
     private let boundedLines = Mutex(LogRateLimit())
+    private let lastSlowWarning = Mutex(-Double.infinity)
 
     struct Statistics {
         var memory: [ObjectIdentifier: Int] = [:]
@@ -104,7 +105,16 @@ package final class PluginSharedState: Sendable {
     /// Whether a rejection or failure may be logged, like ``LogRateLimit/take(now:)``.
     func takeLine(now: Double) -> Int? { boundedLines.withLock { $0.take(now: now) } }
 
-    /// Whether one more log line may be written; `now` in monotonic seconds.
+    /// True at most once a second. The warning is the host's, so it does not use up the lines of the script.
+    func mayWarnOfSlowHook(now: Double) -> Bool {
+        lastSlowWarning.withLock { last in
+            guard now - last >= 1 else { return false }
+            last = now
+            return true
+        }
+    }
+
+    /// Whether the script may write one more log line; `now` in monotonic seconds.
     func mayLog(now: Double, perSecond: Int) -> Bool {
         let allowed = logBucket.withLock { bucket in
             let full = Double(perSecond)

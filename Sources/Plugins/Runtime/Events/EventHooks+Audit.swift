@@ -101,10 +101,11 @@ extension EventHooks {
         return flush
     }
 
-    /// Why a sink of a required plugin has rejected its last line; nil if there is no such sink.
+    /// Why a sink of a required plugin has rejected its last line or cannot be opened; nil if there is no such sink.
     package var requiredSinkFailure: String? {
         auditors.lazy.filter(\.plugin.needsRecord).compactMap { auditor in
-            auditor.vm.functions.sinks.failure.map { "plugin \(auditor.plugin.id): \($0)" }
+            let failure = auditor.vm.functions.sinks.failure ?? auditor.vm.buildFailure?.message
+            return failure.map { "plugin \(auditor.plugin.id): \($0)" }
         }.first
     }
 

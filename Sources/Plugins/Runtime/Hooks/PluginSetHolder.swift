@@ -13,13 +13,13 @@ import Synchronization
     package var current: PluginSet { held.withLock { $0 } }
     @inlinable package var generation: UInt64 { swaps.load(ordering: .acquiring) }
 
-    /// Replaces the set, unless another one was published since `generation`. The new one must be loaded.
+    /// Replaces the set, unless `previous` is no longer the current one. The new one must be loaded.
     ///
     /// - Parameter first: runs before other threads see the new set.
     /// - Returns: whether the new set is in use.
-    package func replace(_ new: PluginSet, since generation: UInt64, first: () -> Void = {}) -> Bool {
+    package func replace(_ previous: PluginSet, by new: PluginSet, first: () -> Void = {}) -> Bool {
         held.withLock { held in
-            guard swaps.load(ordering: .relaxed) == generation else { return false }
+            guard held === previous else { return false }
             first()
             held = new
             swaps.add(1, ordering: .releasing)

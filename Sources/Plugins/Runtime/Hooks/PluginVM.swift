@@ -41,7 +41,7 @@ final class PluginVM {
     private let scope: HookScope
     private var handle: OpaquePointer?
     private var retryAt = 0.0
-    private var buildFailure: Failure?
+    private(set) var buildFailure: Failure?
     private var isClosed = false
 
     /// Statistics of the last call.
@@ -163,7 +163,7 @@ final class PluginVM {
     }
 
     /// Destroys the VM. The next call creates a new one. Lines of earlier calls are written first.
-    private func drop() {
+    func drop() {
         functions.sinks.finish()
         functions.vm = nil
         moonraft_vm_destroy(handle)
@@ -330,7 +330,7 @@ final class PluginVM {
 
     private func logSlow(_ hook: PluginHook, _ nanoseconds: UInt64) {
         if hook == .authn && functions.tokens.bcryptCalls > 0 { return }
-        if plugin.shared.mayLog(now: plugin.environment.clock.monotonic(), perSecond: 1) {
+        if !scope.isDryRun, plugin.shared.mayWarnOfSlowHook(now: plugin.environment.clock.monotonic()) {
             plugin.log(.warning, "slow hook", [("hook", hook.name), ("microseconds", "\(nanoseconds / 1000)")])
         }
     }

@@ -29,7 +29,12 @@ enum PluginSetCommands {
         func run() async throws(CommandError) {
             var request = Moonraftpb_PluginActivateRequest()
             request.set = try setNumber(set) ?? 0
-            try await activate(request, self, wait: activation.wait)
+            do throws(CommandError) {
+                try await activate(request, self, wait: activation.wait)
+            } catch var error where error.cause == .notFound {
+                error.hint = "`\(Program.name) plugin push` stores a set, and `\(Program.name) plugin list` shows them."
+                throw error
+            }
         }
     }
 

@@ -29,6 +29,9 @@ final class Migration {
     /// How often to print the revision once the new cluster has caught up.
     private static let quietInterval = Duration.seconds(60)
 
+    /// Each attempt of a cut-over stops the writes of etcd's clients for up to some seconds.
+    private static let maxCutOvers = 5
+
     private let from: Session
     private let to: Session
     private let isCutOverWanted: Bool
@@ -37,6 +40,7 @@ final class Migration {
     private var proven: SourceAccounts?
     private var reportedAt = ContinuousClock.now
     private var recordCount = 0
+    private var cutOverCount = 0
     private var hasReportedLevel = false
     /// etcd's revision when it was last queried.
     private var goal: Int64 = 0
@@ -60,6 +64,11 @@ final class Migration {
         if try await isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
         let target = ImportTarget(to.channel, source: place.cluster)
         guard try await begin(source, target) else { return }
+        guard cutOverCount < Self.maxCutOvers else {
+            throw Stop(
+                "the cut-over has failed \(cutOverCount) times, and etcd accepts writes. Remove the cause, and run the "
+                    + "command again; it continues with the data that has arrived")
+        }
         var changes: SourceChanges?
         if proven == nil {
             // Begins first, because etcd accepts fewer writes while it reads changes from its disk.
@@ -260,6 +269,7 @@ final class Migration {
             let cutOver = CutOver(from: from, to: to, source, target) { [self] in
                 try await forward(changes, target, timeout: .milliseconds(1))
             }
+            cutOverCount += 1
             return try await cutOver.run(accounts, leases)
         }
     }

@@ -73,6 +73,9 @@ struct UndoCommand: ClientCommand {
         plan.lose(try await expired(plan.leases, session), makesPermanent: withoutLeases)
         preview(plan, from: now.header.revision, to: then.header.revision, session)
         if plan.steps.isEmpty { return }
+        if then.kvs.isEmpty {
+            session.warn("Warning: none of these keys existed at that point, so the undo deletes all of them")
+        }
 
         let again = "--to r\(then.header.revision) --previewed-at \(now.header.revision)"
         if dryRun { return session.warn("To write exactly this, replace --to and --dry-run by: \(again)") }
