@@ -255,6 +255,7 @@ extension Simulation {
             member.disk.fault = nil
             member.isHeldDown = false
             if let process = member.process { resume(member, process) } else { start(member) }
+            upgradeIfNeeded(member)
         }
     }
 }

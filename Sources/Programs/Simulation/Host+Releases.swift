@@ -16,7 +16,17 @@ extension Simulation {
     func chooseRelease() -> Release {
         // The scripts of mistakes expect the alarms of the newest level.
         guard mistake == nil, let end = knobs.upgradeEnd, now < end else { return .current }
-        return hostRandom.chance(500) ? .previous : .held
+        return mustBeUpgraded || !hostRandom.chance(500) ? .held : .previous
+    }
+
+    /// A managed cluster cannot shrink while the members that stay run the previous release, which does not compare hashes.
+    /// So the operator upgrades them when the faults end.
+    private var mustBeUpgraded: Bool { isQuiet && !pods.isEmpty }
+
+    /// Ends the process of a member that must be upgraded. It starts again by itself.
+    func upgradeIfNeeded(_ member: SimulatedMember) {
+        guard mustBeUpgraded, member.process?.replica.peerInfo.supportedFeatureLevel == .oldest else { return }
+        stop(member, losesPower: false)
     }
 
     /// Checks that the level has risen only with the consent of every member.
