@@ -608,6 +608,23 @@ import Testing
         #expect(scenario[2].core.commitIndex == 3)
     }
 
+    @Test func aMemberThatHasCompactedItsLogAcknowledgesOnlyWhatANewLeaderHasShown() throws {
+        // A majority has lost the entries after 2, so 3 has another entry at that index, or soon will.
+        var scenario = Scenario()
+        try scenario.play(
+            """
+            cluster voters=1,2,3
+            inject 1->2 term=2 append prev=1@1 commit=4 2@2=a 3@2=b 4@2=c
+            ready 2
+            persist 2
+            ready 2
+            compact 2
+            """)
+        #expect(scenario[2].core.log.snapshotIndex == 4)
+        let trace = try scenario.play("inject 3->2 term=3 append prev=2@2 commit=2\nready 2\npersist 2\nready 2")
+        #expect(trace.hasSuffix("send 2->3 term=3 Accepted match=2"))
+    }
+
     @Test func p19_proposalsAreNeverForwarded() throws {
         // So the core never repeats a proposal. The follower names the leader.
         var scenario = try cluster()

@@ -216,6 +216,9 @@ import Testing
             .received(.raft(Message(from: 1, to: 2, term: replica.term, body: .append(append)))), now: cluster.now)
         let batch = try #require(replica.takeEffects(now: cluster.now).persist)
         #expect(try cluster.ticks { replica.serving == .stalled } == 71)
+        try cluster.pass(ticks: 8, for: [1, 3])
+        try cluster.pass(ticks: 1)
+        #expect(replica.serving == .stalled, "a pause of the process does not make its disk look healthy")
         replica.handle(.persisted(sequence: batch.sequence), now: cluster.now)
         #expect(replica.serving == .yes)
     }

@@ -155,7 +155,7 @@ extension RaftCore {
             // After a majority has lost entries, a new leader may commit others in their place. Until it has committed as far as
             // this member, acknowledge only the entries that were compared.
             let isUnproven = request.commit < commitIndex && log.term(at: commitIndex) != term
-            let compared = max(request.previousIndex + UInt64(request.entries.count), log.snapshotIndex)
+            let compared = request.previousIndex + UInt64(request.entries.count)
             return respond(.accepted(match: isUnproven ? min(compared, commitIndex) : commitIndex), to: leader)
         }
         guard log.term(at: request.previousIndex) == request.previousTerm else {

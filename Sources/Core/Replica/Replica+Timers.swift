@@ -25,8 +25,10 @@ extension Replica {
         isCheckDue = true
         if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
-        // A long apply has kept these batches from the disk, so the disk is not at fault.
-        if pause > configuration.electionTimeout / 2 { persistStarted = persistStarted.map { ($0.sequence, now) } }
+        // A long apply has kept these batches from the disk, so that time does not count against the disk.
+        if pause > configuration.electionTimeout / 2 {
+            persistStarted = persistStarted.map { ($0.sequence, min(now, $0.at + pause)) }
+        }
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {

@@ -74,6 +74,7 @@ package final class PluginThread: Sendable {
     private static let tickInterval: Duration = .seconds(1)
     /// How long a stop waits for other systems to receive events.
     private static let finishTimeout: Duration = .seconds(2)
+    private static let notActivated = RPCStatus.auditFailure(of: "audit", "the plugins of the cluster have not started")
 
     package init(
         node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
@@ -244,6 +245,9 @@ package final class PluginThread: Sendable {
         var batch: [Job] = []
         var receipts: [Receipt] = []
         var isStopping = false
+        // Requests use an activated set before this thread has switched to it. If that fails, the hooks here are not those
+        // that must record these requests.
+        var hasMissedActivation = false
         var nextTick = Instant.now + Self.tickInterval
         while true {
             watchdog.beginWaiting()
@@ -263,6 +267,10 @@ package final class PluginThread: Sendable {
                 case .lines(let lines):
                     taken += lines.heldBytes
                     plugins.write(lines)
+                    continue
+                case .record(let record, let done) where hasMissedActivation:
+                    taken += record.byteCount
+                    done(Self.notActivated)
                     continue
                 case .record(let record, let done):
                     taken += record.byteCount
@@ -284,6 +292,11 @@ package final class PluginThread: Sendable {
                     watchdog.begin(.reload)
                     deliveries.store(plugins)
                     plugins = replace(plugins, by: new.value, change, view, done)
+                    if plugins === new.value {
+                        hasMissedActivation = false
+                    } else if case .activation = change {
+                        hasMissedActivation = true
+                    }
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
                 }

@@ -57,7 +57,7 @@ package final class SharedPlugins: Sendable {
     package func start() {
         let work = Work(self)
         engine.thread.follow(state.withLock { $0.cluster })
-        engine.required.store(state.withLock { $0.cluster.activation }, ordering: .releasing)
+        state.withLock { engine.required.store($0.cluster.activation, ordering: .releasing) }
         work.round()
         let handle = OwnedThread(name: "shared-plugins") { [self, handover = Handover(work)] in
             let work = handover.value
@@ -109,12 +109,10 @@ package final class SharedPlugins: Sendable {
             state.failure = nil
             state.problem = nil
             engine.loadFailure.store(.none, ordering: .relaxed)
+            // From here on, clients wait until the set is in use. With a prepared one that is at once.
+            engine.required.store(cluster.activation, ordering: .releasing)
             defer { state.prepared = nil }
             return state.prepared?.set.shared?.activation == cluster.activation ? state.prepared : nil
-        }
-        // From here on, clients wait until the set is in use. With a prepared one that is at once.
-        if engine.required.load(ordering: .relaxed) < cluster.activation {
-            engine.required.store(cluster.activation, ordering: .releasing)
         }
         if let ready { _ = adopt(ready) }
         wakeUps.post(())
@@ -122,10 +120,22 @@ package final class SharedPlugins: Sendable {
 
     /// Uses a set without waiting for the plugin thread. Returns false if the set is outdated.
     private func adopt(_ loaded: PolicyEngine.Loaded) -> Bool {
-        engine.adopt(loaded) { [self] problem in
-            state.withLock { $0.failure = problem }
-            engine.required.store(.max, ordering: .releasing)
+        let activation = loaded.set.shared?.activation ?? 0
+        return engine.adopt(loaded) { [self] problem in
+            report(on: activation) { state in
+                state.failure = problem
+                engine.required.store(.max, ordering: .releasing)
+            }
             wakeUps.post(())
+        }
+    }
+
+    /// Records how the load of an activation has ended, unless another activation has followed it.
+    ///
+    /// `required` and `loadFailure` of the engine change only under the lock of the state, so they always agree with it.
+    private func report(on activation: UInt64, _ change: (inout State) -> Void) {
+        state.withLock { state in
+            if state.cluster.activation == activation { change(&state) }
         }
     }
 
@@ -173,22 +183,24 @@ package final class SharedPlugins: Sendable {
                     // A stalled disk must stop only the requests that need an audit record.
                     guard owner.adopt(try engine.load(shared: shared)) else { return }
                 }
-                owner.state.withLock { state in
+                owner.report(on: cluster.activation) { state in
+                    // The plugin thread has failed meanwhile, which the next round handles.
+                    guard state.failure == failure else { return }
                     state.failure = nil
                     state.problem = nil
+                    engine.required.store(cluster.activation, ordering: .releasing)
+                    engine.loadFailure.store(.none, ordering: .relaxed)
                 }
-                // Another activation may have followed.
-                _ = engine.required.compareExchange(
-                    expected: .max, desired: cluster.activation, ordering: .acquiringAndReleasing)
-                engine.loadFailure.store(.none, ordering: .relaxed)
                 retry = (0, .distantPast)
                 owner.logger.info("plugins of the cluster loaded", metadata: ["set": "\(cluster.active)"])
             } catch {
                 retry = (cluster.activation, now + SharedPlugins.retryInterval)
-                owner.state.withLock { $0.problem = "\(error)" }
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
-                engine.loadFailure.store(
-                    missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
+                owner.report(on: cluster.activation) { state in
+                    state.problem = "\(error)"
+                    engine.loadFailure.store(
+                        missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
+                }
                 // Leases still expire. Their keys must not end unreported.
                 let own = engine.holder.current.followedKeys
                 owner.node.follow(

@@ -35,7 +35,11 @@ package final class ProbeSinks: Sendable {
         let isNew = access(path, F_OK) != 0
         let descriptor = moonraft_open(path, O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW, options.mode)
         guard descriptor >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
+        var info = stat()
+        let isRegular = fstat(descriptor, &info) == 0 && info.st_mode & S_IFMT == S_IFREG
         close(descriptor)
         if isNew { unlink(path) }
+        guard isRegular else { throw SinkError("\(path): not a regular file") }
+        if options.isChained { _ = try FileSink.endOfChain(at: path) }
     }
 }

@@ -86,7 +86,7 @@ extension Simulation {
 
     private func pause(_ member: SimulatedMember) {
         guard let process = member.process, !process.isPaused else { return }
-        process.isPaused = true
+        process.pausedSince = now
         trace.write(now, "m\(member.id) is paused")
         // Often longer than a lease lives.
         let time = faultRandom.chance(300) ? faultRandom.within(second...8 * second) : faultDuration()
@@ -94,8 +94,9 @@ extension Simulation {
     }
 
     func resume(_ member: SimulatedMember, _ process: MemberProcess) {
-        guard process.isPaused else { return }
-        process.isPaused = false
+        guard let pausedSince = process.pausedSince.take() else { return }
+        // A replica does not count the time in which it has not run against its disk.
+        process.stalledSince = process.stalledSince.map { $0 + (now - pausedSince) + knobs.tick }
         trace.write(now, "m\(member.id) goes on")
         scheduleTurn(member, process)
     }

@@ -50,7 +50,8 @@ final class MemberProcess {
     var mailbox: [ReplicaInput] = []
     var isTurnScheduled = false
     var scheduledWake: Nanoseconds = .max
-    var isPaused = false
+    var pausedSince: Nanoseconds?
+    var isPaused: Bool { pausedSince != nil }
 
     /// Members whose connections the transport rejects.
     var rejectedPeers: [MemberID] = []

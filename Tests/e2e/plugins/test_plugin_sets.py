@@ -5,6 +5,7 @@ write through all members. Every value says by which plugin it was evaluated.
 """
 
 import contextlib
+import fcntl
 import json
 import re
 import signal
@@ -186,6 +187,39 @@ def test_a_reload_that_an_activation_overtakes_loses_no_audit_record(shared):
     assert refusal(member.client.put, b"x" * 51).startswith("plugin limit: too long")
     member.client.put(b"after-the-reload")
     eventually(lambda: "after-the-reload" in (member.data / "sinks/audit.log").read_text(), 20)
+
+
+def test_a_set_that_does_not_start_lets_no_write_pass_unrecorded_and_can_be_rolled_back(shared):
+    members = shared.cluster.list()
+    shared.put_in_force("limit", "admit_validate", LIMIT % 50)
+    trail = shared.plugins.write("trail", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]')
+    shared.ctl("push", str(trail), shared.bindings('[[plugin]]\nname = "trail"\nfailure.audit = "closed"\n'))
+    with contextlib.ExitStack() as files:
+        # The check before an activation cannot notice a lock, because the old set may hold it.
+        for member in members:
+            (member.data / "sinks").mkdir(exist_ok=True)
+            fcntl.flock(files.enter_context(open(member.data / "sinks/audit.log", "a")), fcntl.LOCK_EX)
+        with Writers(members):
+            eventually(lambda: members[0].client.revision() > 50, 20)
+            activated = int(shared.ctl("activate").stdout.split()[-1])
+            eventually(lambda: all("cannot be loaded" in member.log_text() for member in members), 20)
+        shared.ctl("rollback")
+        for member in members:
+            eventually(lambda: refusal(member.client.put, b"after") is None, 20)
+    assert [kv.key for kv in members[0].client.prefix(b"w/").kvs if kv.mod_revision > activated] == []
+
+
+def test_a_set_that_cannot_continue_a_hash_chain_is_rejected(shared):
+    for chain in ("false", "true"):
+        lua = AUDITOR.replace("chain = true", "chain = " + chain)
+        shared.ctl("push", str(shared.plugins.write("trail", ["init", "audit"], lua, 'capabilities = ["file.append"]')))
+        if chain == "false":
+            shared.ctl("activate")
+    member = shared.cluster.list()[0]
+    member.client.put(b"unchained")
+    eventually(lambda: "unchained" in (member.data / "sinks/audit.log").read_text())
+    assert "no hash chain to continue" in shared.refusal("activate")
+    assert member.client.put(b"after")
 
 
 def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):

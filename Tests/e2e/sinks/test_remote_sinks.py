@@ -11,6 +11,7 @@ import re
 import signal
 import time
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +20,7 @@ from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from feeds import Writer, verbose
 from harness import ROOT, Server, eventually, put_op
+from plugin_files import reload
 from receivers import Syslog, Webhook
 from remote_sinks import configure, started
 
@@ -343,6 +345,30 @@ def test_a_reload_moves_what_waits_to_the_new_address(tmp_path, binary):
         configure(tmp_path, url=second.url)
         member.signal(signal.SIGHUP)
         eventually(lambda: set(keys) <= set(second.keys()), 20)
+        member.stop()
+
+
+def test_a_webhook_that_opens_late_after_a_failed_reload_loses_nothing(tmp_path, binary):
+    authority = Authority(tmp_path / "tls")
+    trusted, certificate = tmp_path / "trusted.crt", Path(authority.path("ca.crt")).read_text()
+    trusted.write_text(certificate)
+    with Webhook(certificate=authority.server()) as hook:
+        member = started(tmp_path, url=hook.url, ca=str(trusted))
+        trusted.write_text("")
+        assert "the old set stays" in reload(member)
+        put(member, ["/config/a"])
+        eventually(lambda: "cannot open the sink" in verbose(member))
+        trusted.write_text(certificate)
+        eventually(lambda: hook.keys() == ["/config/a"], 20)
+
+        # The position of the feed must wait for the receiver again, or the restart would skip this change.
+        hook.close()
+        put(member, ["/config/b"])
+        eventually(lambda: "Connection refused" in verbose(member))
+        member.stop()
+        hook.open()
+        member.start()
+        eventually(lambda: "/config/b" in hook.keys(), 20)
         member.stop()
 
 

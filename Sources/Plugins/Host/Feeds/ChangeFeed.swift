@@ -31,7 +31,7 @@ struct ChangeFeed {
     /// The saved revision, from which a restart continues.
     var durable: Int64
     /// Sinks whose lines go to other systems. While one is full, the feed waits.
-    let remotes: [SinkDelivery]
+    var remotes: [SinkDelivery]
     /// Whether only the leader delivers.
     let isShared: Bool
     /// A revision that becomes durable when other systems have received the lines for all earlier revisions.

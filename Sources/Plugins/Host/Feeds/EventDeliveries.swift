@@ -158,6 +158,11 @@ final class EventDeliveries {
         if due.isEmpty { return false }
         for i in due {
             deliver(to: plugins, &feeds[i])
+            // After a failed reload, a sink may open later than its feed has begun.
+            for remote in plugins.deliveries(feeds[i].index) where !feeds[i].remotes.contains(where: { $0 === remote })
+            {
+                feeds[i].remotes.append(remote)
+            }
             note(&feeds[i], now)
         }
         source.forget(before: feeds.map(\.position.revision).min() ?? .max)

@@ -82,18 +82,10 @@ package final class EventHooks {
     /// Opens the sinks of a prepared object whose set was in use before a failed reload.
     ///
     /// The cause of that failure may affect this set too, as when a log rotation has left a file with the wrong owner.
-    /// The hooks of such a plugin then fail until a new VM can open its sinks, and the other plugins keep working.
+    /// Such a sink rejects its lines until it can be opened, and all other sinks keep working.
     package func resume(storeView: (any PluginStoreView)?) {
         scope.storeView = storeView
-        for case let vm? in vms {
-            do {
-                try vm.functions.sinks.start()
-            } catch {
-                vm.drop()
-                vm.plugin.shared.sinkFailed()
-                vm.plugin.log(.error, "sink failed", [("error", error.message)])
-            }
-        }
+        for case let vm? in vms { vm.functions.sinks.resume() }
     }
 
     private static func doesNotStart(_ plugin: LoadedPlugin, _ reason: String) -> PluginError {

@@ -11,8 +11,10 @@ package final class SinkFunctions {
     private struct Opened {
         let options: SinkOptions
         let form: SinkFormat
-        /// Nil if the VM may not open it.
+        /// Nil if the VM may not open it, or could not.
         var sink: (any PluginSink)?
+        /// Why it could not be opened. Each tick tries again.
+        var openFailure: String?
         /// Nil unless it sends audit records to another system.
         var sequence: SinkSequence?
         /// Why the last line was not written; nil if it was.
@@ -60,9 +62,38 @@ package final class SinkFunctions {
         for index in sinks.indices { try open(&sinks[index]) }
     }
 
+    /// Like ``start()``, but leaves a sink closed if it cannot be opened.
+    func resume() {
+        isStarted = true
+        for index in sinks.indices { tryToOpen(&sinks[index]) }
+    }
+
+    private func tryToOpen(_ opened: inout Opened) {
+        do {
+            try open(&opened)
+            opened.openFailure = nil
+            opened.problem = nil
+        } catch {
+            if error.message != opened.openFailure {
+                context.plugin.log(.error, "sink failed", [("error", error.message)])
+            }
+            context.plugin.shared.sinkFailed()
+            opened.openFailure = error.message
+            opened.problem = error.message
+        }
+    }
+
+    /// Counts a write to a sink that is not open, and returns the reason.
+    private func rejectWrite(to place: Int) -> String {
+        guard let failure = sinks[place].openFailure else { return "the sink is not open here" }
+        context.plugin.shared.sinkFailed()
+        sinks[place].problem = failure
+        return failure
+    }
+
     private func open(_ opened: inout Opened) throws(HostError) {
         do {
-            if !opened.form.isPlain && context.plugin.hooks.contains(.audit) {
+            if opened.sequence == nil && !opened.form.isPlain && context.plugin.hooks.contains(.audit) {
                 opened.sequence = try sequence(opened.options)
             }
             opened.sink = try context.plugin.environment.openSink(opened.options)
@@ -234,7 +265,7 @@ package final class SinkFunctions {
             bytes = formed.bytes()
         }
         attempts &+= 1
-        guard let sink = sinks[place].sink else { return "the sink is not open here" }
+        guard let sink = sinks[place].sink else { return rejectWrite(to: place) }
         do {
             try sink.write(bytes, now: context.clock.now())
             unflushed |= 1 << UInt64(place)
@@ -274,9 +305,10 @@ package final class SinkFunctions {
     package func append(_ lines: [UInt8], to path: String) -> String? {
         // After a reload the file may have another path.
         let files = sinks.indices.filter { file($0) != nil }
-        guard let place = files.first(where: { file($0) == path }) ?? files.first, let sink = sinks[place].sink else {
+        guard let place = files.first(where: { file($0) == path }) ?? files.first else {
             return "the sink \(path) is not open"
         }
+        guard let sink = sinks[place].sink else { return rejectWrite(to: place) }
         unflushed |= 1 << UInt64(place)
         guard let error = lines.withUnsafeBytes({ write($0, to: sink) }) else { return nil }
         context.plugin.shared.sinkFailed()
@@ -344,7 +376,7 @@ package final class SinkFunctions {
                 let saved = Result { () throws(SinkError) in try sinks[index].sequence?.save() }
                 try sinks[index].sink?.flush(now: context.clock.now())
                 try saved.get()
-                if sinks[index].problem != nil { sinks[index].problem = nil }
+                if sinks[index].problem != nil { sinks[index].problem = sinks[index].openFailure }
             } catch {
                 context.plugin.shared.sinkFailed()
                 sinks[index].problem = error.message
@@ -361,6 +393,7 @@ package final class SinkFunctions {
     }
 
     func tick() {
+        for index in sinks.indices where sinks[index].openFailure != nil { tryToOpen(&sinks[index]) }
         for opened in sinks {
             do {
                 try opened.sink?.tick(now: context.clock.now())

@@ -163,7 +163,7 @@ final class PluginVM {
     }
 
     /// Destroys the VM. The next call creates a new one. Lines of earlier calls are written first.
-    func drop() {
+    private func drop() {
         functions.sinks.finish()
         functions.vm = nil
         moonraft_vm_destroy(handle)

@@ -50,9 +50,10 @@ package final class FileSink: PluginSink {
         if options.signingKey != nil && signer == nil { throw SinkError("the key for checkpoints is not usable") }
         try Self.makeDirectories(directory, below: options.path)
         try openFile()
-        if options.isChained {
-            chain = try resumedChain()
+        if options.isChained, let end = try Self.endOfChain(at: path) {
+            chain.resume(after: end.link)
             written = chain
+            if end.isCheckpoint { signed.sequence = end.link.sequence }
         }
     }
 
@@ -115,20 +116,20 @@ package final class FileSink: PluginSink {
         size = end
     }
 
-    /// The chain after the last line of the current file, or of the newest rotated one.
-    private func resumedChain() throws(SinkError) -> HashChain {
-        var chain = HashChain(key: options.chainKey)
-        let candidates = [path] + RotatedFiles.names(of: path).reversed().map { "\(directory)/\($0)" }
-        for candidate in candidates {
+    /// The end of the chain in the file at `path`, or in the newest rotated one. Nil if they have no line.
+    ///
+    /// - Throws: if the last line is not part of a chain.
+    static func endOfChain(at path: String) throws(SinkError) -> (link: HashChain.Link, isCheckpoint: Bool)? {
+        let directory = path.prefix(upTo: path.lastIndex(of: "/") ?? path.startIndex)
+        for candidate in [path] + RotatedFiles.names(of: path).reversed().map({ "\(directory)/\($0)" }) {
             guard let line = try lastLine(candidate) else { continue }
             guard let link = HashChain.link(line[...]) else {
-                throw SinkError("\(candidate): its last line has no hash chain to continue")
+                throw SinkError(
+                    "\(candidate): its last line has no hash chain to continue; a new chain needs a new path")
             }
-            chain.resume(after: link)
-            if CheckpointSigner.isCheckpoint(line) { signed.sequence = link.sequence }
-            return chain
+            return (link, CheckpointSigner.isCheckpoint(line))
         }
-        return chain
+        return nil
     }
 
     // MARK: - Writing

@@ -1,6 +1,6 @@
 import Glibc
 
-/// The last line of a file without its newline. Nil if there is no file, or it is empty.
+/// The last complete line of a file, without its newline. Nil if there is no file, or no such line.
 func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
     guard descriptor >= 0 else {
@@ -20,8 +20,10 @@ func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
         }
         tail = chunk + tail
         start = from
-        if tail.dropLast().contains(0x0A) { break }
+        if let end = tail.lastIndex(of: 0x0A), tail[..<end].contains(0x0A) { break }
     }
+    // A sink may be in the middle of a write.
+    tail.removeSubrange((tail.lastIndex(of: 0x0A) ?? 0)...)
     while tail.last == 0x0A { tail.removeLast() }
     if let newline = tail.lastIndex(of: 0x0A) { tail.removeFirst(newline + 1) }
     return tail.isEmpty ? nil : tail
