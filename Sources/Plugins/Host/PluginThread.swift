@@ -256,29 +256,11 @@ package final class PluginThread: Sendable {
             var taken = 0
             for job in batch {
                 watchdog.begin(.audit)
-                switch job {
-                case .records(let records, let bytes):
+                if let bytes = audit(job, plugins, hasMissedActivation: hasMissedActivation, &receipts) {
                     taken += bytes
-                    for record in records {
-                        let receipt = plugins.audit(record, isSeen: true)
-                        if !receipt.isOptional { receipts.append(Receipt(receipt: receipt, stage: record.stage)) }
-                    }
                     continue
-                case .lines(let lines):
-                    taken += lines.heldBytes
-                    plugins.write(lines)
-                    continue
-                case .record(let record, let done) where hasMissedActivation:
-                    taken += record.byteCount
-                    done(Self.notActivated)
-                    continue
-                case .record(let record, let done):
-                    taken += record.byteCount
-                    receipts.append(
-                        Receipt(receipt: plugins.audit(record, isSeen: true), stage: record.stage, waiting: done))
-                    continue
-                default: if taken > 0 { finishAudit(plugins, &receipts) }
                 }
+                if taken > 0 { finishAudit(plugins, &receipts) }
                 switch job {
                 case .records, .lines, .record, .events: break
                 case .own(let record): write([record], plugins)
@@ -292,11 +274,7 @@ package final class PluginThread: Sendable {
                     watchdog.begin(.reload)
                     deliveries.store(plugins)
                     plugins = replace(plugins, by: new.value, change, view, done)
-                    if plugins === new.value {
-                        hasMissedActivation = false
-                    } else if case .activation = change {
-                        hasMissedActivation = true
-                    }
+                    hasMissedActivation = plugins.set.shared?.activation != new.value.set.shared?.activation
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
                 }
@@ -330,6 +308,32 @@ package final class PluginThread: Sendable {
             if taken > 0 || hasDelivered {
                 jobs.nap(until: min(now + Self.napTime, nextTick, deliveries.due))
             }
+        }
+    }
+
+    /// Passes the records of a job to the hooks.
+    ///
+    /// - Returns: the size of the records; nil if the job is of another kind.
+    private func audit(
+        _ job: Job, _ plugins: EventHooks, hasMissedActivation: Bool, _ receipts: inout [Receipt]
+    ) -> Int? {
+        switch job {
+        case .records(let records, let bytes):
+            for record in records {
+                let receipt = plugins.audit(record, isSeen: true)
+                if !receipt.isOptional { receipts.append(Receipt(receipt: receipt, stage: record.stage)) }
+            }
+            return bytes
+        case .lines(let lines):
+            plugins.write(lines)
+            return lines.heldBytes
+        case .record(let record, let done) where hasMissedActivation:
+            done(Self.notActivated)
+            return record.byteCount
+        case .record(let record, let done):
+            receipts.append(Receipt(receipt: plugins.audit(record, isSeen: true), stage: record.stage, waiting: done))
+            return record.byteCount
+        case .own, .events, .collect, .replace, .stop: return nil
         }
     }
 
