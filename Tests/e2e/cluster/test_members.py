@@ -31,6 +31,7 @@ def described(members):
     return {m.name: (list(m.peerURLs), list(m.clientURLs), m.isLearner) for m in members}
 
 
+@pytest.mark.etcd_differs("it does not resolve the name localhost")
 def test_a_member_that_was_added_by_its_address_joins_under_a_host_name(tmp_path):
     with Cluster(tmp_path, size=1, flags=FLAGS) as alone:
         first = alone.start().list()[0]
