@@ -34,7 +34,7 @@ def trial(cluster, number):
     accepted, times = threading.Event(), []
 
     def done(future):
-        if future.exception() is None:
+        if not future.cancelled() and future.exception() is None:
             times.append(time.monotonic())
             accepted.set()
 
