@@ -515,6 +515,7 @@ def test_the_longest_name_of_a_call_fits_on_a_phone(console, root):
     assert eventually(fits, 20) == [400]
 
 
+@pytest.mark.long
 def test_the_keyboard_reaches_everything(console, root):
     """Tab visits each control, shows where it is, and leaves the page at the end."""
     missed = """[...document.querySelectorAll("main :is(a, button, input, select, textarea, summary)")]

@@ -133,6 +133,7 @@ def test_a_healthy_cluster_has_no_finding_and_any_member_shows_the_load_and_the_
 # ----------------------------------------------------------------------------------------------------- the incidents
 
 
+@pytest.mark.long
 def test_a_slow_disk_on_one_member(cluster, library):  # noqa: F811
     victim = cluster.members[1]
     victim.env["LD_PRELOAD"] = str(library)
@@ -150,6 +151,7 @@ def test_a_flooding_client(cluster):
             assert finding(cluster, "client-floods")["key"] == b64("/app/jobs/")
 
 
+@pytest.mark.long
 def test_a_stuck_watcher(cluster):
     add_app(cluster.start())
     member = cluster.members[2]
@@ -165,6 +167,7 @@ def test_a_stuck_watcher(cluster):
             lazy.close()
 
 
+@pytest.mark.long
 def test_a_slow_plugin(cluster):
     plugins = Plugins(cluster.directory / "slow")
     plugins.write("dawdle", ["admit_validate"], "return { admit_validate = function(req) for i = 1, 1000000 do end return true end }")
@@ -176,6 +179,7 @@ def test_a_slow_plugin(cluster):
         assert any(each["member"] == "m2" and "plugins" in each["steps"] for each in slowest)
 
 
+@pytest.mark.long
 def test_a_filling_database(cluster):
     for member in cluster.members:
         member.flags += ["--quota-backend-bytes", str(200 << 20)]
@@ -184,6 +188,7 @@ def test_a_filling_database(cluster):
             both_say(cluster, page, "of its quota of 210 MB", "it will be full in")
 
 
+@pytest.mark.long
 def test_failing_backups(cluster):
     archive = cluster.directory / "archive"
     cluster.members[1].flags += ["--backup.folder", str(archive), "--backup.every-member"]
@@ -196,6 +201,7 @@ def test_failing_backups(cluster):
             assert doctor(cluster, "--quiet", "--fail-on", "critical").returncode == 1
 
 
+@pytest.mark.long
 def test_an_expiring_certificate(cluster):
     cluster.members[2].certificate = cluster.authority.issue("short", "serverAuth,clientAuth", "IP:127.0.0.1", days=3)
     with console(cluster.start()) as page:
@@ -237,6 +243,7 @@ def test_a_lost_quorum_lets_an_administrator_see_diagnostics_and_no_key(cluster)
         page.wait_text("The cluster has a quorum again.", "#login", 60)
 
 
+@pytest.mark.long
 def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_diagnosis(cluster, library):  # noqa: F811
     for member in cluster.members:
         member.env["LD_PRELOAD"] = str(library)

@@ -458,6 +458,7 @@ def test_a_name_that_is_too_long(tmp_path):
 
 
 @pytest.mark.release_speed
+@pytest.mark.long
 def test_the_times_of_many_leases(tmp_path):
     """etcd tells them one by one, and must not stay closed for so long."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
