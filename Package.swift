@@ -82,6 +82,7 @@ let package = Package(
         // Support: text, TOML, cryptography, metrics and logging.
         .target(
             name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts"),
+        .target(name: "MoonraftCallback", path: "Sources/Support/Callback"),
         .target(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
@@ -174,27 +175,29 @@ let package = Package(
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
-                "MoonraftBase", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
-                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
+                "MoonraftBase", "MoonraftCallback", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks",
+                "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText",
+                "MoonraftWire", deque, logging, nio,
             ],
             path: "Sources/Plugins/Host",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginRuntime",
             dependencies: [
-                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec",
-                "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftRPC",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
+                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography",
+                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks",
+                "MoonraftRPC", "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
+                "MoonraftWire",
             ],
             path: "Sources/Plugins/Runtime",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftHTTPClient", "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText", deque, nio,
-                nioHTTP1, nioPosix,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography", "MoonraftDNS",
+                "MoonraftDisk", "MoonraftHTTPClient", "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText",
+                deque, nio, nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),
@@ -211,11 +214,11 @@ let package = Package(
             name: "MoonraftAPI",
             dependencies: [
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
-                "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
-                "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
+                "MoonraftBolt", "MoonraftCallback", "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
+                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftTracing",
+                "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
@@ -223,10 +226,9 @@ let package = Package(
             name: "MoonraftBackup",
             dependencies: [
                 "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftBolt",
-                "MoonraftCryptography", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
-                "MoonraftWire",
+                "MoonraftCallback", "MoonraftCryptography", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
         .target(
@@ -249,9 +251,9 @@ let package = Package(
         .target(
             name: "MoonraftNode",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", deque,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography", "MoonraftDNS",
+                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", deque,
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
@@ -339,6 +341,7 @@ let package = Package(
             path: "Tests/BackupTests"),
         .testTarget(
             name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/BoltTests"),
+        .testTarget(name: "MoonraftCallbackTests", dependencies: ["MoonraftCallback"], path: "Tests/CallbackTests"),
         .testTarget(
             name: "MoonraftCryptographyTests",
             dependencies: ["MoonraftCryptography", "MoonraftText"],

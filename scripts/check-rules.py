@@ -29,6 +29,7 @@ HAND_WRITTEN_PROTOBUF = {
 FIELD_NUMBERS = re.compile(r"ProtoReader\(|readFields\(|NumberFields\(|\.(u?int64|data|message|nested)\(\d+,")
 OWNER_ASSERTION = re.compile(r"assertInEventLoop\(|assertOwner\(|assertCurrent\(")
 TUPLE_ASSIGNMENT = re.compile(r"(^|\{ |case .*: |in |let |var )\s*\([\w$.?\[\]]+(, [\w$.?\[\]]+)+\) = \((?!\))[^()]*, ", re.M)
+LOCKED_CLOSURE = re.compile(r"\b(Mutex|NIOLockedValueBox)(<\(|\(\()[^\n]*->|\b(Mutex|NIOLockedValueBox)<\w*Handler\??>")
 DECLARATION = re.compile(r"^( *)(?:@\w+(?:\([^)]*\))? |[a-z]+ )*?(func|init|struct|class|enum|actor|extension)\b[?(< ]")
 
 
@@ -93,6 +94,11 @@ def check_protobuf(path, text):
         yield line_of(match), "use a generated message from proto/ instead of field numbers"
 
 
+def check_locked_closures(path, text):
+    for match in LOCKED_CLOSURE.finditer(text):
+        yield line_of(match), "each access to a lock wraps its closure once more; use a `Callback`, or a struct"
+
+
 def check_words(path, text):
     for match in re.finditer(r"^[^/\n]*\b(?:let|var|func) ((?:maximum|most|longest)[A-Z]\w*)", text, re.M):
         yield line_of(match), "the name of a limit begins with `max`, unlike " + match[1]
@@ -120,7 +126,7 @@ def faults():
         if path.name.endswith(".pb.swift"):
             continue
         text = path.read_text()
-        for check in (check_sizes, check_unchecked_marks, check_protobuf, check_words):
+        for check in (check_sizes, check_unchecked_marks, check_protobuf, check_locked_closures, check_words):
             for number, fault in check(path, text):
                 yield path, number, fault
     for path in sorted((ROOT / "Tests").rglob("*.py")):

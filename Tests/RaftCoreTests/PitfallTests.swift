@@ -518,6 +518,22 @@ import Testing
         #expect(response == "send 4->1 term=2 Accepted match=\(commit)")
     }
 
+    @Test func p16_anOldSnapshotOfANewLeaderProvesNothingBeyondItself() throws {
+        // After a majority has lost entries, the new leader may have others in place of 3 and 4.
+        var scenario = Scenario()
+        try scenario.play(
+            """
+            cluster voters=1,2,3
+            inject 1->2 term=2 append prev=1@1 commit=4 2@2=a 3@2=b 4@2=c
+            ready 2
+            persist 2
+            ready 2
+            """)
+        let snapshot = SnapshotMetadata(index: 2, term: 2, confState: ConfState(voters: [1, 2, 3]))
+        scenario.with(2) { try? $0.step(Message(from: 3, to: 2, term: 3, body: .snapshot(snapshot))) }
+        #expect(try scenario.play("ready 2\npersist 2\nready 2").hasSuffix("send 2->3 term=3 Accepted match=2"))
+    }
+
     @Test func p16_noSecondSnapshotWhileOneIsUnderWay() throws {
         var scenario = try cluster("voters=1,2,3 retain=0 checkquorum=off election=5")
         try scenario.play("cut 3\npropose 1 a b c\nquietly\ncompact 1\nheal\ntick 1\nready 1")

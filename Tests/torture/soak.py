@@ -5,6 +5,7 @@ production. Everything with a bound has a small one, so that the members reach t
 """
 
 import argparse
+import contextlib
 import itertools
 import os
 import signal
@@ -26,7 +27,8 @@ from accounts import add_user
 from harness import ROOT, prefix_end
 from production import BINDINGS, Production
 
-FLAGS = ["--auth-token-ttl", "10", "--snapshot-count", "2000", "--snapshot-catchup-entries", "500",
+TOKEN_SECONDS = 10
+FLAGS = ["--auth-token-ttl", str(TOKEN_SECONDS), "--snapshot-count", "2000", "--snapshot-catchup-entries", "500",
          "--storage.wal-segment-size", "2MiB"]
 #: A member reloads only if it has plugins of its own, beside the shared ones.
 OWN_BINDINGS = """
@@ -35,6 +37,8 @@ name = "owner"
 match = { prefixes = ["/owned/"] }
 """
 LEASE_SECONDS = 2
+#: A snapshot may have arrived just before a round, and be installed during it.
+RECENT_LOG_BYTES = 4096
 #: A failed round fails the run. But a run of hours still measures the growth, unless so many fail.
 MAX_FAILED_ROUNDS = 100
 MiB = 1 << 20
@@ -71,9 +75,28 @@ class Mix:
     def member(self, number):
         return self.production.members[number % 3]
 
+    @contextlib.contextmanager
+    def login(self, number, user="root"):
+        """A client of one member. Its round ends early if the token becomes invalid for one of the documented reasons."""
+        member = self.member(number)
+        start, log_bytes = time.monotonic(), member.log_path.stat().st_size
+        try:
+            with member.client(user) as client:
+                yield client
+        except grpc.RpcError as error:
+            if error.code().name != "UNAUTHENTICATED":
+                raise
+            with open(member.log_path, "rb") as log:
+                log.seek(max(0, log_bytes - RECENT_LOG_BYTES))
+                has_received_snapshot = b"snapshot received" in log.read()
+            seconds = time.monotonic() - start
+            if not has_received_snapshot and seconds < TOKEN_SECONDS:
+                raise
+            print(time.strftime("%T"), "a token ended after %.1f s; snapshot: %s" % (seconds, has_received_snapshot), flush=True)
+
     def session(self, number):
         """What a short-lived process does: it connects, logs in, and abandons its token, its watch and its lease."""
-        with self.member(number).client("app") as client, client.watch() as stream:
+        with self.login(number, "app") as client, client.watch() as stream:
             key = b"/policy/sessions/%d" % number
             stream.open(key)
             start = time.monotonic()
@@ -87,7 +110,7 @@ class Mix:
             stream.events(1)
 
     def traffic(self, number):
-        with self.member(number).client() as client:
+        with self.login(number) as client:
             for each in range(50):
                 client.put(b"/objects/%d" % ((number * 50 + each) % 500), os.urandom(2048))
                 client.get(b"/objects/%d" % each)

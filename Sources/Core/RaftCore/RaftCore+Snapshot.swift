@@ -54,7 +54,9 @@ extension RaftCore {
             return respond(.accepted(match: snapshot.index), to: leader)
         }
         guard snapshot.index > commitIndex else {
-            return respond(.accepted(match: commitIndex), to: leader)
+            // As in `acceptAppend`: the entries after the snapshot were not compared, unless this leader has sent them.
+            let isProven = log.term(at: commitIndex) == term
+            return respond(.accepted(match: isProven ? commitIndex : snapshot.index), to: leader)
         }
         if log.term(at: snapshot.index) == snapshot.term {
             // The log has all of these entries. The message only says that they are committed.

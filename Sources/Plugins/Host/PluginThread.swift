@@ -319,13 +319,17 @@ package final class PluginThread: Sendable {
     ) -> Int? {
         switch job {
         case .records(let records, let bytes):
+            if hasMissedActivation && !plugins.hasAuditHooks {
+                counters.withLock { $0.auditDropped += UInt64(records.count) }
+            }
             for record in records {
                 let receipt = plugins.audit(record, isSeen: true)
                 if !receipt.isOptional { receipts.append(Receipt(receipt: receipt, stage: record.stage)) }
             }
             return bytes
         case .lines(let lines):
-            plugins.write(lines)
+            let dropped = plugins.write(lines)
+            if hasMissedActivation { counters.withLock { $0.auditDropped += UInt64(dropped) } }
             return lines.heldBytes
         case .record(let record, let done) where hasMissedActivation:
             done(Self.notActivated)

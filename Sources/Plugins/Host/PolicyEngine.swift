@@ -3,12 +3,13 @@
 import FoundationEssentials
 import Logging
 import MoonraftBase
+import MoonraftCallback
 import MoonraftMVCC
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPluginRuntime
-import MoonraftReplica
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftText
 import MoonraftWire
 import NIOCore
@@ -29,7 +30,7 @@ package final class PolicyEngine: Sendable {
     package let worker: CredentialWorker
     package let failures = RecentFailures()
     /// Called on any thread when another set is in use. It must not block.
-    package let changeHandler = Mutex<(@Sendable () -> Void)?>(nil)
+    package let changeHandler = Callback<Void>()
     package let decisions = RecentDecisions()
     /// The activation whose plugins evaluate requests on this member. If it is not loaded yet, requests wait.
     package let required = Atomic<UInt64>(0)
@@ -205,7 +206,7 @@ package final class PolicyEngine: Sendable {
         }
         guard isInUse else { return false }
         worker.replace(loaded.set)
-        changeHandler.withLock { $0 }?()
+        changeHandler()
         return true
     }
 

@@ -1,3 +1,4 @@
+import MoonraftCallback
 import Synchronization
 
 /// The delivery state of a sink that sends to another system.
@@ -26,8 +27,8 @@ package final class SinkDelivery: Sendable {
     /// Whether a crash would lose the lines that wait.
     package let isVolatile: Bool
     private let values = Mutex(State())
-    private let room = Mutex<(@Sendable () -> Void)?>(nil)
-    private let clearing = Mutex<(@Sendable () -> Void)?>(nil)
+    private let room = Callback<Void>()
+    private let clearing = Callback<Void>()
 
     package init(name: String, isVolatile: Bool) {
         self.name = name
@@ -37,13 +38,13 @@ package final class SinkDelivery: Sendable {
     package var state: State { values.withLock { $0 } }
 
     /// Called on any thread when a full sink has capacity again.
-    package func onRoom(_ call: (@Sendable () -> Void)?) { room.withLock { $0 = call } }
+    package func onRoom(_ call: (@Sendable () -> Void)?) { room.set { call?() } }
 
     /// Sets how ``clear()`` drops the lines.
-    package func onClear(_ call: @escaping @Sendable () -> Void) { clearing.withLock { $0 = call } }
+    package func onClear(_ call: @escaping @Sendable () -> Void) { clearing.set(call) }
 
     /// Drops the lines that a crash would have lost, because another member sends them.
-    package func clear() { if isVolatile { clearing.withLock { $0 }?() } }
+    package func clear() { if isVolatile { clearing() } }
 
     package func update(_ change: (inout State) -> Void) {
         let hasRoom = values.withLock { state in
@@ -51,7 +52,7 @@ package final class SinkDelivery: Sendable {
             change(&state)
             return wasFull && !state.isFull
         }
-        if hasRoom { room.withLock { $0 }?() }
+        if hasRoom { room() }
     }
 }
 

@@ -1,6 +1,7 @@
 // Statistics that the replica publishes for other threads. Each is one word and is read without a lock.
 
 import MoonraftBase
+import MoonraftCallback
 import MoonraftMetrics
 import MoonraftReplica
 import MoonraftStateMachine
@@ -118,7 +119,7 @@ import Synchronization
     package let times = Mutex(RevisionTimes())
     package let reservations = KeyReservations()
     /// Takes the expired leases whose keys scripts must see, in the turn that has found them. It must not block.
-    package let expiryHandler = Mutex<(@Sendable ([ExpiredLease]) -> Void)?>(nil)
+    package let expiryHandler = Callback<[ExpiredLease]>()
 
     package init() {}
 

@@ -7,6 +7,7 @@
 
 import Glibc
 import MoonraftBase
+import MoonraftCallback
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -186,7 +187,7 @@ final class ReplicaDriver {
             hasPeers = members.count > 1
         }
         queue(effects.responses)
-        if !effects.expiredLeases.isEmpty { parts.status.expiryHandler.withLock { $0 }?(effects.expiredLeases) }
+        if !effects.expiredLeases.isEmpty { parts.status.expiryHandler(effects.expiredLeases) }
         // This must precede a release of the log, whose commit index may depend on the batch.
         if writesHere, let batch = effects.persist { persistNow(batch, now) }
         if let commit = effects.commit { parts.backend.commit(commit) }

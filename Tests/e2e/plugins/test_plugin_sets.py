@@ -17,6 +17,7 @@ import pytest
 from accounts import add_user, password, switch_on
 from clusters import http_status
 from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, run
+from member_state import metric
 from plugin_files import AUDITOR, Plugins, reload, replace
 from plugin_sets import LIMIT, shared
 from receivers import Webhook
@@ -189,11 +190,12 @@ def test_a_reload_that_an_activation_overtakes_loses_no_audit_record(shared):
     eventually(lambda: "after-the-reload" in (member.data / "sinks/audit.log").read_text(), 20)
 
 
-def test_a_set_that_does_not_start_lets_no_write_pass_unrecorded_and_can_be_rolled_back(shared):
+def writes_under_an_audit_that_does_not_start(shared, failure_policy):
+    """Activates such a set under load and rolls it back. Returns the keys that were written meanwhile."""
     members = shared.cluster.list()
     shared.put_in_force("limit", "admit_validate", LIMIT % 50)
     trail = shared.plugins.write("trail", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]')
-    shared.ctl("push", str(trail), shared.bindings('[[plugin]]\nname = "trail"\nfailure.audit = "closed"\n'))
+    shared.ctl("push", str(trail), shared.bindings('[[plugin]]\nname = "trail"\nfailure.audit = "%s"\n' % failure_policy))
     with contextlib.ExitStack() as files:
         # The check before an activation cannot notice a lock, because the old set may hold it.
         for member in members:
@@ -206,7 +208,17 @@ def test_a_set_that_does_not_start_lets_no_write_pass_unrecorded_and_can_be_roll
         shared.ctl("rollback")
         for member in members:
             eventually(lambda: refusal(member.client.put, b"after") is None, 20)
-    assert [kv.key for kv in members[0].client.prefix(b"w/").kvs if kv.mod_revision > activated] == []
+    return [kv.key for kv in members[0].client.prefix(b"w/").kvs if kv.mod_revision > activated]
+
+
+def test_a_set_that_does_not_start_lets_no_write_pass_unrecorded_and_can_be_rolled_back(shared):
+    assert writes_under_an_audit_that_does_not_start(shared, "closed") == []
+
+
+def test_best_effort_records_for_a_set_that_does_not_start_are_counted_as_dropped(shared):
+    written = writes_under_an_audit_that_does_not_start(shared, "open")
+    eventually(lambda: sum(metric(member, "moonraft_plugin_audit_dropped_total") for member in shared.cluster.list())
+               >= len(written))
 
 
 def test_a_set_that_cannot_continue_a_hash_chain_is_rejected(shared):

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftCallback
 import Synchronization
 
 /// The positions of the feeds that only the leader delivers.
@@ -14,13 +15,13 @@ package final class SharedFeeds: Sendable {
     }
 
     private let reports = Mutex([MemberID: Report]())
-    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+    private let sender = Callback<[String]>()
     private let reported = Mutex([String]())
 
     package init() {}
 
     /// Sets the function that sends reports to the other members.
-    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.set(send) }
 
     /// Takes the lines of another member: `TERM ID REVISION`.
     package func received(_ lines: [String], from member: MemberID) {
@@ -51,6 +52,6 @@ package final class SharedFeeds: Sendable {
             defer { reported = lines }
             return reported != lines
         }
-        if isNew { sender.withLock { $0 }?(lines) }
+        if isNew { sender(lines) }
     }
 }

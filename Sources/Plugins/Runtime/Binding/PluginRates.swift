@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftCallback
 import MoonraftText
 import Synchronization
 
@@ -40,7 +41,7 @@ package final class PluginRates: Sendable {
     }
 
     private let state = Mutex(State())
-    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+    private let sender = Callback<[String]>()
 
     package init() {}
 
@@ -80,7 +81,7 @@ package final class PluginRates: Sendable {
     package func setMembers(_ count: Int) { state.withLock { $0.members = max(1, count) } }
 
     /// Sets the function that sends reports to the other members.
-    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.set(send) }
 
     /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
     package func received(_ lines: [String], from member: MemberID, _ clock: PluginClock = .system) {
@@ -122,6 +123,6 @@ package final class PluginRates: Sendable {
             state.reported = lines
             return lines
         }
-        if let lines { sender.withLock { $0 }?(lines) }
+        if let lines { sender(lines) }
     }
 }

@@ -38,6 +38,8 @@ extension EventHooks {
         }
     }
 
+    package var hasAuditHooks: Bool { !auditors.isEmpty }
+
     /// Runs the `audit` hooks on a record.
     ///
     /// - Parameter isSeen: whether a ``AuditEncoder`` has seen the record.
@@ -73,16 +75,24 @@ extension EventHooks {
     }
 
     /// Writes lines that event loops have encoded from records for which no request waits.
-    package func write(_ lines: AuditLines) {
+    ///
+    /// - Returns: the number of lines whose plugin is not in this set.
+    @discardableResult
+    package func write(_ lines: AuditLines) -> Int {
+        var dropped = 0
         for part in lines.parts {
             // A plugin that was removed in the meantime has closed its file.
-            guard let auditor = auditors.first(where: { $0.plugin.id == part.plugin }) else { continue }
+            guard let auditor = auditors.first(where: { $0.plugin.id == part.plugin }) else {
+                dropped += part.count
+                continue
+            }
             do {
                 if let problem = try auditor.vm.write(part) { _ = rejected(auditor.plugin, auditor.vm, problem) }
             } catch {
                 auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
             }
         }
+        return dropped
     }
 
     /// Writes the lines of all hook calls since the last flush.
@@ -104,8 +114,7 @@ extension EventHooks {
     /// Why a sink of a required plugin has rejected its last line or cannot be opened; nil if there is no such sink.
     package var requiredSinkFailure: String? {
         auditors.lazy.filter(\.plugin.needsRecord).compactMap { auditor in
-            let failure = auditor.vm.functions.sinks.failure ?? auditor.vm.buildFailure?.message
-            return failure.map { "plugin \(auditor.plugin.id): \($0)" }
+            auditor.vm.functions.sinks.failure.map { "plugin \(auditor.plugin.id): \($0)" }
         }.first
     }
 

@@ -41,7 +41,7 @@ final class PluginVM {
     private let scope: HookScope
     private var handle: OpaquePointer?
     private var retryAt = 0.0
-    private(set) var buildFailure: Failure?
+    private var buildFailure: Failure?
     private var isClosed = false
 
     /// Statistics of the last call.

@@ -3,6 +3,7 @@
 
 import DequeModule
 import MoonraftBase
+import MoonraftCallback
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -26,8 +27,8 @@ final class ExpiryService {
             self?.waiting += leases
             self?.startNext()
         }
-        path.context.status.expiryHandler.withLock {
-            $0 = { leases in loop.eventLoop.execute { loop.batch { take.body(leases) } } }
+        path.context.status.expiryHandler.set { leases in
+            loop.eventLoop.execute { loop.batch { take.body(leases) } }
         }
     }
 

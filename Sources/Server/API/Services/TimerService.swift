@@ -3,6 +3,7 @@
 // change of leader.
 
 import MoonraftBase
+import MoonraftCallback
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -35,7 +36,7 @@ final class TimerService {
         // A job must notice even a short time in which its plugin is not enforced.
         let loop = context.loop
         let check = LoopContinuation(on: loop) { [weak self] (_: Void) in self?.check() }
-        gate.engine.changeHandler.withLock { $0 = { loop.eventLoop.execute { loop.batch { check.body(()) } } } }
+        gate.engine.changeHandler.set { loop.eventLoop.execute { loop.batch { check.body(()) } } }
     }
 
     private func wake(in delay: TimeAmount) {

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftCallback
 import MoonraftRaftCore
 import Synchronization
 
@@ -52,14 +53,14 @@ package final class SharedBackups: Sendable {
     }
 
     private let reports = Mutex([MemberID: Report]())
-    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+    private let sender = Callback<[String]>()
     private let changes = Mutex([MemberID: ChangesAnnouncement]())
     private let reported = Mutex<(news: BackupAnnouncement?, changes: ChangesAnnouncement?)>((nil, nil))
 
     package init() {}
 
     /// Sets how lines reach the other members.
-    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.set(send) }
 
     /// Records the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
     package func received(_ lines: [String], from member: MemberID, at now: Int64) {
@@ -97,7 +98,7 @@ package final class SharedBackups: Sendable {
             change(&reported)
             if reported == before { return }
             let lines = [reported.news?.line, reported.changes?.line]
-            sender.withLock { $0 }?(lines.compactMap(\.self))
+            sender(lines.compactMap(\.self))
         }
     }
 }
