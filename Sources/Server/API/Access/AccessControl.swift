@@ -35,6 +35,7 @@ final class AccessControl {
     private var revision: UInt64 = 0
     private var users: [AuthName: SignedInUser] = [:]
     private var byToken: [[UInt8]: CacheEntry] = [:]
+    private var nextTokenSweep = Instant.distantPast
 
     /// Asks the plugins about a token that the cluster has not issued. The flag says whether they may read the store.
     /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
@@ -206,7 +207,11 @@ final class AccessControl {
             return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
-        if byToken.count >= Self.maxRemembered { byToken = [:] }
+        if byToken.count >= Self.maxRemembered || now >= nextTokenSweep {
+            // Most tokens are never looked up after their client has gone.
+            byToken = [:]
+            nextTokenSweep = now + Self.rememberedTime
+        }
         byToken[token] = CacheEntry(user: user, until: now + Self.rememberedTime)
         return .success(user)
     }
