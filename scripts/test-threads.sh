@@ -5,9 +5,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-build=(--sanitize=thread --scratch-path .build-tsan -debug-info-format none)
 reports="$PWD/.build-tsan/reports"
-scripts/swift-build.sh --build-tests "${build[@]}"
+SCRATCH_PATH=.build-tsan scripts/build-tests.sh --sanitize=thread
 rm -rf "$reports"
 mkdir "$reports"
 
@@ -17,7 +16,7 @@ clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/tsan_mutex.c
 export LD_PRELOAD="$PWD/.build-tsan/tsan_mutex.so"
 status=0
 # The skipped test waits five seconds for a response behind 5,000 requests, which is too little for this build.
-swift test --skip-build "${build[@]}" --no-parallel --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce \
+swift test --skip-build --sanitize=thread --scratch-path .build-tsan --no-parallel --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce \
     --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
 

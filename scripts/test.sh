@@ -9,9 +9,6 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
-# Without debug information, the build is faster. It has its own directory, so it does
-# not invalidate that of a plain `swift build`.
-debug=(--scratch-path .build-debug -debug-info-format none)
 failed=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
@@ -31,7 +28,7 @@ resolve() {
 }
 
 debug_build() {
-    nice scripts/swift-build.sh --build-tests "${debug[@]}"
+    nice scripts/build-tests.sh
 }
 
 # The release build and the end-to-end tests often have work for only one core, so this command gets the other.
@@ -109,7 +106,7 @@ else
     stage "debug build" wait_for_background
     [[ " ${failed[*]} " != *" build "* ]] || exit 1
     # These need both cores, and some of them miss their deadlines beside the end-to-end tests.
-    stage "unit tests" scripts/watch-tests.py swift test --skip-build "${debug[@]}"
+    stage "unit tests" scripts/watch-tests.py swift test --skip-build --scratch-path .build-debug
     stage library scripts/watch-tests.py scripts/test-library.sh
 fi
 

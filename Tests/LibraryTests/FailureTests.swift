@@ -4,6 +4,23 @@ import MoonraftTesting
 import Testing
 
 @Suite(.withRealServers, .serialized, .timeLimit(.minutes(2))) struct FailureTests {
+    @Test(arguments: servers) func aConnectionIsReplacedBeforeItsStreamIDsRunOut(server: Server) async throws {
+        try await withCluster(server) { cluster, _ in
+            let link = try await Link(to: cluster.members[0])
+            let client = try makeClient([link.endpoint]) { $0.maxCallsPerConnection = 10 }
+            try await client.withWatch(.all) { watch in
+                let channelsAtFirst = link.channelCount
+                try await withThrowingDiscardingTaskGroup { group in
+                    for writer in 0..<3 {
+                        group.addTask { for number in 0..<20 { try await client.put("\(writer)/\(number)", "") } }
+                    }
+                }
+                #expect(link.channelCount > channelsAtFirst)
+                #expect(Set(try await watch.take(60)).count == 60)
+            }
+        }
+    }
+
     @Test(arguments: servers) func aLockAndAWatchSurviveTheLossOfEachMember(server: Server) async throws {
         try await withCluster(server, size: 3) { cluster, _ in
             let client = try makeClient(cluster.endpoints)

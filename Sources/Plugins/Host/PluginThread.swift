@@ -319,7 +319,7 @@ package final class PluginThread: Sendable {
     ) -> Int? {
         switch job {
         case .records(let records, let bytes):
-            if hasMissedActivation && !plugins.hasAuditHooks {
+            if hasMissedActivation && !plugins.takesSeenRecords {
                 counters.withLock { $0.auditDropped += UInt64(records.count) }
             }
             for record in records {
@@ -407,6 +407,8 @@ package final class PluginThread: Sendable {
     }
 
     private func writeSummaries(_ plugins: EventHooks, isLast: Bool) {
+        // They wait for a set that can record them.
+        guard plugins.hasAuditHooks else { return }
         write(nodeAudit.summaries(dropped: statistics.auditDropped, isLast: isLast), plugins)
     }
 

@@ -51,6 +51,9 @@ package final class OwnedThread: Sendable {
         handle.withLock { $0 = thread }
     }
 
+    /// A thread that is neither joined nor detached would keep its stack after its end.
+    deinit { detach() }
+
     /// Lets the thread end without a join.
     package func detach() {
         if let thread = handle.withLock({ $0.take() }) { pthread_detach(thread) }

@@ -43,6 +43,9 @@ final class Link: Sendable {
         listener.close(promise: nil)
     }
 
+    /// Grows with each connection.
+    var channelCount: Int { state.channels.withLock { $0.count } }
+
     func fail(_ fault: Fault) {
         state.fault.withLock { $0 = fault }
         if fault == .cut { for channel in state.channels.withLock({ $0 }) { channel.close(promise: nil) } }

@@ -173,6 +173,21 @@ def test_hash_and_defragment(client, prefix):
     assert client.get(prefix).value == b"v" * 1000 and client.revision() == before
 
 
+@pytest.mark.moonraft
+def test_a_defragmentation_leaves_no_stack_of_its_thread_behind(tmp_path, binary):
+    def mappings_after(defragmentations):
+        for _ in range(defragmentations):
+            client.call("Maintenance.Defragment", timeout=30)
+        with open("/proc/%d/maps" % member.process.pid) as maps:
+            return len(maps.readlines())
+
+    member = Server(tmp_path).start()
+    with member.client() as client:
+        before = mappings_after(3)
+        assert mappings_after(20) - before < 20
+    member.kill()
+
+
 def test_hash_is_of_what_is_kept_and_survives_a_restart(tmp_path, binary):
     """Elections and restarts move the log on and change nothing that members compare. What waits for the backend's next
     commit is committed for the purpose, for a snapshot as well."""

@@ -195,7 +195,7 @@ def writes_under_an_audit_that_does_not_start(shared, failure_policy):
     members = shared.cluster.list()
     shared.put_in_force("limit", "admit_validate", LIMIT % 50)
     trail = shared.plugins.write("trail", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]')
-    shared.ctl("push", str(trail), shared.bindings('[[plugin]]\nname = "trail"\nfailure.audit = "%s"\n' % failure_policy))
+    shared.ctl("push", str(trail), shared.bindings('[[plugin]]\nname = "trail"\n%s\n' % failure_policy))
     with contextlib.ExitStack() as files:
         # The check before an activation cannot notice a lock, because the old set may hold it.
         for member in members:
@@ -212,11 +212,11 @@ def writes_under_an_audit_that_does_not_start(shared, failure_policy):
 
 
 def test_a_set_that_does_not_start_lets_no_write_pass_unrecorded_and_can_be_rolled_back(shared):
-    assert writes_under_an_audit_that_does_not_start(shared, "closed") == []
+    assert writes_under_an_audit_that_does_not_start(shared, 'failure.audit = "closed"') == []
 
 
 def test_best_effort_records_for_a_set_that_does_not_start_are_counted_as_dropped(shared):
-    written = writes_under_an_audit_that_does_not_start(shared, "open")
+    written = writes_under_an_audit_that_does_not_start(shared, 'failure.audit = "open"\nallow_relax = true')
     eventually(lambda: sum(metric(member, "moonraft_plugin_audit_dropped_total") for member in shared.cluster.list())
                >= len(written))
 

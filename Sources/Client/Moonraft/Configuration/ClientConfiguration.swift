@@ -41,6 +41,9 @@ public struct ClientConfiguration: Sendable {
     package var userAgent = "moonraft-swift"
     /// How much of one call's responses may arrive before they are read, in bytes.
     package var streamWindowBytes = 4 << 20
+    /// After this many calls, a new connection takes over. HTTP/2 has 2³⁰ stream ids for a client, and health checks
+    /// need some, too.
+    package var maxCallsPerConnection = 1 << 29
 
     /// A configuration with the default times.
     public init(endpoints: [Endpoint], credentials: Credentials? = nil, tls: TLSOptions? = nil) {

@@ -21,6 +21,7 @@ package final class Connection: Sendable {
     private let channel: any Channel
     private let state: ConnectionState
     private let userAgent: String
+    private let maxCalls: Int
 
     /// Returns when the server has begun to speak HTTP/2.
     init(to endpoint: Endpoint, _ configuration: ClientConfiguration) async throws(ConnectError) {
@@ -53,6 +54,7 @@ package final class Connection: Sendable {
         (channel, state) = parts
         self.endpoint = endpoint
         userAgent = configuration.userAgent
+        maxCalls = configuration.maxCallsPerConnection
         // Both tasks end when the socket is closed.
         Task { [transport] in try await transport.connect() }
         guard await state.readiness.wait(until: deadline) == true else {
@@ -145,6 +147,8 @@ package final class Connection: Sendable {
         let isAccepted = state.facts.withLock {
             guard $0.acceptsCalls else { return false }
             $0.openCalls += 1
+            $0.startedCalls += 1
+            if $0.startedCalls == maxCalls { $0.isRetired = true }
             return true
         }
         guard isAccepted else { throw isRetired ? lost(.unsent) : .noFreeStream }

@@ -7,6 +7,7 @@ final class ConnectionState: Sendable {
     struct Facts {
         var lastRead = ContinuousClock.now
         var openCalls = 0
+        var startedCalls = 0
         /// If the server names no limit, as current etcd does, SwiftNIO keeps this one, and holds further streams back.
         var maxStreams = 100
         /// Whether new calls must use another connection.

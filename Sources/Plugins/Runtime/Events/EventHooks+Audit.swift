@@ -39,6 +39,8 @@ extension EventHooks {
     }
 
     package var hasAuditHooks: Bool { !auditors.isEmpty }
+    /// Whether a plugin takes the records that an ``AuditEncoder`` has seen. One with a record plan takes their lines.
+    package var takesSeenRecords: Bool { auditors.contains { !$0.hasRecordPlan } }
 
     /// Runs the `audit` hooks on a record.
     ///
