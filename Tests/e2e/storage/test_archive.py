@@ -392,7 +392,9 @@ def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_me
         is_over.set()
         writer.join()
 
-    ((_, newest),) = windows(location)
+    found = windows(location)
+    assert len(found) == 1, "the archive has a gap: %s\n%s" % (found, "\n".join(bucket.names("faults-")))
+    newest = found[0][1]
     lost = destroyed - min((when for when, revision in acknowledged if revision > newest), default=destroyed)
     print("lost %.2f s of writes" % lost)
     # The interval is 1 s. The rest is for a machine that other tests keep busy.
