@@ -64,6 +64,20 @@ def growth(samples):
     return statistics.median(samples[2 * third:]) - statistics.median(samples[third:2 * third])
 
 
+class TokenUse(grpc.UnaryUnaryClientInterceptor):
+    """Notes when the last successful call began, because each use restarts the lifetime of a token."""
+
+    def __init__(self):
+        self.last = time.monotonic()
+
+    def intercept_unary_unary(self, continuation, details, request):
+        begun = time.monotonic()
+        outcome = continuation(details, request)
+        if outcome.exception() is None:
+            self.last = begun
+        return outcome
+
+
 class Mix:
     """Each method is one round of a kind of work, with its number."""
 
@@ -79,9 +93,10 @@ class Mix:
     def login(self, number, user="root"):
         """A client of one member. Its round ends early if the token becomes invalid for one of the documented reasons."""
         member = self.member(number)
-        start, log_bytes = time.monotonic(), member.log_path.stat().st_size
+        use, log_bytes = TokenUse(), member.log_path.stat().st_size
         try:
             with member.client(user) as client:
+                client.channel = grpc.intercept_channel(client.channel, use)
                 yield client
         except grpc.RpcError as error:
             if error.code().name != "UNAUTHENTICATED":
@@ -89,10 +104,10 @@ class Mix:
             with open(member.log_path, "rb") as log:
                 log.seek(max(0, log_bytes - RECENT_LOG_BYTES))
                 has_received_snapshot = b"snapshot received" in log.read()
-            seconds = time.monotonic() - start
+            seconds = time.monotonic() - use.last
             if not has_received_snapshot and seconds < TOKEN_SECONDS:
                 raise
-            print(time.strftime("%T"), "a token ended after %.1f s; snapshot: %s" % (seconds, has_received_snapshot), flush=True)
+            print(time.strftime("%T"), "a token was idle for %.1f s; snapshot: %s" % (seconds, has_received_snapshot), flush=True)
 
     def session(self, number):
         """What a short-lived process does: it connects, logs in, and abandons its token, its watch and its lease."""

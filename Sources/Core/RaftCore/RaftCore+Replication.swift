@@ -152,11 +152,8 @@ extension RaftCore {
         if request.previousIndex < commitIndex {
             // This is an old message. Committed entries must match those of every leader.
             for entry in request.entries { try checkAgreesWithCommitted(index: entry.index, term: entry.term) }
-            // After a majority has lost entries, a new leader may commit others in their place. Until it has committed as far as
-            // this member, acknowledge only the entries that were compared.
-            let isUnproven = request.commit < commitIndex && log.term(at: commitIndex) != term
             let compared = request.previousIndex + UInt64(request.entries.count)
-            return respond(.accepted(match: isUnproven ? min(compared, commitIndex) : commitIndex), to: leader)
+            return respond(.accepted(match: provenMatch(compared: compared, leaderCommit: request.commit)), to: leader)
         }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
             // Committed entries match every leader's log, so there is no need to look below the commit index.
@@ -193,6 +190,15 @@ extension RaftCore {
         guard index <= commitIndex else { return }
         let agrees = log.term(at: index).map { $0 == term } ?? (term <= log.snapshotTerm)
         guard agrees else { throw .conflictBelowCommit(index: index, commit: commitIndex) }
+    }
+
+    /// The index that this member acknowledges for a message about entries that it has already committed.
+    ///
+    /// After a majority has lost entries, a new leader may commit others in their place. So only the compared entries count,
+    /// unless the leader has committed as far as this member, or has itself created this member's last committed entry.
+    func provenMatch(compared: LogIndex, leaderCommit: LogIndex) -> LogIndex {
+        let isProven = leaderCommit >= commitIndex || log.term(at: commitIndex) == term
+        return isProven ? commitIndex : min(compared, commitIndex)
     }
 
     /// Appends the entries that the log lacks and replaces a conflicting suffix.

@@ -54,9 +54,8 @@ extension RaftCore {
             return respond(.accepted(match: snapshot.index), to: leader)
         }
         guard snapshot.index > commitIndex else {
-            // As in `acceptAppend`: the entries after the snapshot were not compared, unless this leader has sent them.
-            let isProven = log.term(at: commitIndex) == term
-            return respond(.accepted(match: isProven ? commitIndex : snapshot.index), to: leader)
+            let match = provenMatch(compared: snapshot.index, leaderCommit: snapshot.index)
+            return respond(.accepted(match: match), to: leader)
         }
         if log.term(at: snapshot.index) == snapshot.term {
             // The log has all of these entries. The message only says that they are committed.

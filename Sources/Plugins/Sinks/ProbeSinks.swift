@@ -1,4 +1,3 @@
-import CMoonraftSupport
 import Glibc
 import Synchronization
 
@@ -33,13 +32,8 @@ package final class ProbeSinks: Sendable {
         try FileSink.makeDirectories(directory, below: options.path)
         let path = "\(directory)/\(options.path)"
         let isNew = access(path, F_OK) != 0
-        let descriptor = moonraft_open(path, O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW, options.mode)
-        guard descriptor >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
-        var info = stat()
-        let isRegular = fstat(descriptor, &info) == 0 && info.st_mode & S_IFMT == S_IFREG
-        close(descriptor)
+        close(try FileSink.openRegularFile(path, for: options))
         if isNew { unlink(path) }
-        guard isRegular else { throw SinkError("\(path): not a regular file") }
         if options.isChained { _ = try FileSink.endOfChain(at: path) }
     }
 }

@@ -37,11 +37,7 @@ struct Moonraft: ParsableCommand {
             try rejectUnknownCommand(arguments)
             var command = try parseAsRoot(translatingGoForms(arguments))
             try command.run()
-            if command is ServeCommand {
-                // `exit` would let OpenSSL free its locks, which the thread of an event loop still needs as it ends.
-                fflush(nil)
-                _exit(0)
-            }
+            exitWithoutCleanup(0)
         } catch {
             if error is ExitCode || exitCode(for: error).isSuccess { exit(withError: error) }
             // Usage errors exit with 1 like all others, not with ArgumentParser's 64.

@@ -9,5 +9,11 @@ func warn(_ message: String) {
 /// Ends the process with a message on standard error.
 func fail(_ message: String) -> Never {
     warn(message)
-    exit(1)
+    exitWithoutCleanup(1)
+}
+
+/// Ends the process. `exit` would let OpenSSL free its locks, which the thread of an event loop still needs as it ends.
+func exitWithoutCleanup(_ status: Int32) -> Never {
+    fflush(nil)
+    _exit(status)
 }

@@ -241,8 +241,11 @@ final class PeerHub {
 
     func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]> {
         let responses = members.map { member in
-            let url = links[member.id].flatMap { $0.counters[.isActive] == 1 ? $0.url : nil }
-            return PeerQuery(query, to: name(member.id), at: url, context: context).response
+            switch links[member.id]?.connectedURL ?? .failure(.notConnected) {
+            case .success(let url): PeerQuery(query, to: name(member.id), at: url, context: context).response
+            case .failure(let failure):
+                context.loop.makeSucceededFuture(PeerQueryResponse(member: name(member.id), result: .failure(failure)))
+            }
         }
         return EventLoopFuture.whenAllSucceed(responses, on: context.loop)
     }

@@ -55,7 +55,9 @@ final class PeerLink: PeerConnectionOwner {
     private var bytesSincePing = 0
     private var bytesBeforePing = 0
     /// The URL of the current connection.
-    private(set) var url = ""
+    private var url = ""
+    /// Why the last connection or attempt has ended.
+    private var lastTrouble: String?
     /// Exists while the connection is open.
     private var control: ControlLink?
 
@@ -66,6 +68,12 @@ final class PeerLink: PeerConnectionOwner {
         self.context = context
         counters = PeerCounters(id: member.id)
         context.queues.add(counters)
+    }
+
+    /// The URL at which the peer is connected, or the reason why it is not.
+    var connectedURL: Result<String, PeerQueryResponse.Failure> {
+        if case .open = state { return .success(url) }
+        return .failure(lastTrouble.map { .init(message: $0) } ?? .notConnected)
     }
 
     // MARK: Membership
@@ -159,6 +167,7 @@ final class PeerLink: PeerConnectionOwner {
 
     /// Schedules the next attempt.
     private func retry(_ trouble: String) {
+        lastTrouble = trouble
         let now = NIODeadline.now()
         if !isReportedDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
             isReportedDown = true

@@ -7,6 +7,8 @@ import NIOCore
 /// What a member has responded to a query.
 package struct PeerQueryResponse: Sendable {
     package struct Failure: Error {
+        static let notConnected = Failure(message: "not connected yet")
+
         package let message: String
     }
 
@@ -30,16 +32,12 @@ final class PeerQuery: PeerConnectionOwner {
     /// Succeeds within the query timeout.
     var response: EventLoopFuture<PeerQueryResponse> { promise.futureResult }
 
-    /// - Parameter url: where the member is connected; nil if it is not.
-    init(_ query: [UInt8], to member: MemberName, at url: String?, context: PeerContext) {
+    /// - Parameter url: where the member is connected.
+    init(_ query: [UInt8], to member: MemberName, at url: String, context: PeerContext) {
         self.query = query
         self.member = member
         self.context = context
         promise = context.loop.makePromise()
-        guard let url else {
-            fail("not reachable")
-            return
-        }
         timer = context.loop.assumeIsolated().scheduleTask(in: context.configuration.queryTimeout) { [self] in
             fail("no response in time")
         }

@@ -148,6 +148,9 @@ def test_two_histories_of_one_cluster_stay_apart(cluster):
     assert accepts(two) and accepts(three) and not accepts(one)
     assert written(two) == 0 and one.client.get(b"new", serializable=True) is None
     assert all(member.alive for member in (one, two, three))
+    # The member runs and responds, so "not reachable" would send the operator to the network.
+    doctor = [moonctl_binary(), "--endpoints", two.address, "doctor"]
+    eventually(lambda: "another data directory" in " ".join(run(doctor, check=False).stdout.split()), 20, 0.5)
 
 
 def test_two_processes_with_one_data_directory_are_named(cluster):

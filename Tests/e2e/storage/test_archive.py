@@ -130,6 +130,20 @@ def test_a_gap_or_a_damaged_object_is_an_error_that_names_the_last_good_point(st
     assert "follow a gap" in backup("list", directory).stderr
 
 
+def test_a_base_backup_ahead_of_the_changes_is_a_window_of_its_own_until_they_arrive(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory, "--backup.change-interval", "60s", "--backup.interval", "1s", "--backup.keep", "100")
+    # The first upload of changes comes at once, and is over by the third base backup.
+    eventually(lambda: len(backups(directory)) >= 3, 30)
+    revision = archived_put(server, directory, b"key")
+    server.kill()
+    assert windows(directory)[-1] == (revision, revision) and "has a gap" not in server.log_text()
+    assert archived_keys("newest", directory) == {b"key": b"1"}
+
+    server.start()
+    eventually(lambda: windows(directory) == [(1, revision)], 30)
+
+
 def test_users_and_plugins_return_from_an_encrypted_archive_of_the_production_profile(tmp_path):
     directory, key = tmp_path / "archive", tmp_path / "key"
     flags = ["--backup.folder", directory, "--backup.recipients", age_key(key), *QUICK]
@@ -392,9 +406,9 @@ def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_me
         is_over.set()
         writer.join()
 
-    found = windows(location)
-    assert len(found) == 1, "the archive has a gap: %s\n%s" % (found, "\n".join(bucket.names("faults-")))
-    newest = found[0][1]
+    (_, newest), *later = windows(location)
+    # A base backup from the last second can be ahead of the changes. No changes may follow a gap.
+    assert len(later) <= 1 and all(first == last for first, last in later), "\n".join(bucket.names("faults-"))
     lost = destroyed - min((when for when, revision in acknowledged if revision > newest), default=destroyed)
     print("lost %.2f s of writes" % lost)
     # The interval is 1 s. The rest is for a machine that other tests keep busy.

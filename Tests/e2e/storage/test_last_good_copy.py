@@ -41,6 +41,7 @@ def test_a_shrink_repairs_the_member_that_stays_before_it_removes_the_good_copie
     site.settle(1)
     assert read(first, b"key") == {b"key": VALUE} and alarms(first) == set()
     assert "repair finished" in first.log_text() and (first.data / "member/damaged.mdb").exists()
+    assert any("a shrink waits until the members have verified" in member.log_text() for member in site[:3])
     for member in site[1:3]:
         assert member.waits_because("not among the first 1") and holds(member.data / "member", VALUE)
 

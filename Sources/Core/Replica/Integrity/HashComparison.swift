@@ -71,7 +71,10 @@ struct HashComparison {
     }
 
     /// Asks for a round that verifies the members' files.
-    mutating func requestVerification() { isVerificationWanted = true }
+    ///
+    /// - Returns: whether this is the first request for the present shrink.
+    @discardableResult
+    mutating func requestVerification() -> Bool { !exchange(&isVerificationWanted, with: true) && verified.isEmpty }
 
     /// A later shrink must verify the files again.
     mutating func forgetVerification() {

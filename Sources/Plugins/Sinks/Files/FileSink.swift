@@ -78,17 +78,29 @@ package final class FileSink: PluginSink {
         }
     }
 
-    private func openFile() throws(SinkError) {
+    /// Opens a file for appending, and creates it if it is missing. The caller must close the descriptor.
+    static func openRegularFile(_ path: String, for options: SinkOptions) throws(SinkError) -> Int32 {
         let opened = moonraft_open(path, O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW, options.mode)
         guard opened >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
-        guard moonraft_flock_exclusive(opened) == 0 else {
-            Glibc.close(opened)
-            throw SinkError("\(path): another sink or process has it open")
-        }
         var info = stat()
         guard fstat(opened, &info) == 0, info.st_mode & S_IFMT == S_IFREG else {
             Glibc.close(opened)
             throw SinkError("\(path): not a regular file")
+        }
+        return opened
+    }
+
+    private func openFile() throws(SinkError) {
+        let opened = try Self.openRegularFile(path, for: options)
+        guard moonraft_flock_exclusive(opened) == 0 else {
+            Glibc.close(opened)
+            throw SinkError("\(path): another sink or process has it open")
+        }
+        // The size is certain only now that no other writer has the file.
+        var info = stat()
+        guard fstat(opened, &info) == 0 else {
+            defer { Glibc.close(opened) }
+            throw SinkError("\(path): \(FileReading.reason(errno))")
         }
         descriptor = opened
         size = Int(info.st_size)

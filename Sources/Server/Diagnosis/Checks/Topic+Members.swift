@@ -65,7 +65,7 @@ extension Topic {
                     name: "member-down", severity: .warning,
                     advice:
                         """
-                        If it runs, its disk or its network hangs; see its page /readyz. Otherwise start it again with its \
+                        If it runs, its page /readyz and its log say why it takes no part. Otherwise start it again with its \
                         data directory, or replace it if that is gone.
                         """,
                     command: "moonctl endpoint health --cluster",
