@@ -3,4 +3,9 @@
 #
 # SwiftPM passes the package's traits in the order of a hash table (findings/traits-rebuild-everything.sh), and it adds a
 # flag for colours in a terminal. Either difference would compile every module again.
-SWIFT_DETERMINISTIC_HASHING=1 exec swift build --no-color-diagnostics "$@"
+export SWIFT_DETERMINISTIC_HASHING=1
+
+# The compiler needs about a sixth less time in a virtual machine if its heap has transparent huge pages.
+export GLIBC_TUNABLES="${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000}"
+
+exec swift build --no-color-diagnostics "$@"

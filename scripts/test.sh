@@ -27,8 +27,11 @@ resolve() {
     swift package --scratch-path .build-debug resolve
 }
 
+# As root, `nice` does not reach the compiler (findings/nice-build-is-not-nice.sh). Some sandboxes forbid the idle policy.
 debug_build() {
-    nice scripts/build-tests.sh
+    local low_priority=(chrt --idle 0)
+    "${low_priority[@]}" true 2>/dev/null || low_priority=(nice)
+    "${low_priority[@]}" scripts/build-tests.sh
 }
 
 # The release build and the end-to-end tests often have work for only one core, so this command gets the other.
@@ -54,12 +57,12 @@ simulate() {
     [ "$first" = "$second" ] || { echo "the same seeds gave different traces in another process"; return 1; }
 }
 
-# $1: the directory of the programs. These tests mostly wait, so two files run at a time. More workers would leave tests
-# with deadlines too little CPU time.
+# $1: the directory of the programs. These tests mostly wait, so three files run at a time, or E2E_WORKERS. Many more
+# would leave tests with deadlines too little CPU time on two cores.
 end_to_end() {
     scripts/venv.sh >/dev/null &&
         E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" \
-            scripts/watch-tests.py Tests/e2e/run.sh -n 2 "${@:2}"
+            scripts/watch-tests.py Tests/e2e/run.sh -n "${E2E_WORKERS:-3}" "${@:2}"
 }
 
 # Neither Debian nor conda-forge has Envoy, and only these tests need it.
@@ -90,7 +93,8 @@ if [ "${1:-}" = --long ]; then
     stage "planted bugs" scripts/planted-bugs.py
     stage "slow end-to-end tests" slow_end_to_end
     # Only the debug build checks assertions and exclusive access to memory.
-    stage "end-to-end tests of the debug build" end_to_end .build-debug/debug -m "not long and not release_speed"
+    E2E_WORKERS="${E2E_WORKERS:-2}" stage "end-to-end tests of the debug build" \
+        end_to_end .build-debug/debug -m "not long and not release_speed"
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py

@@ -17,6 +17,9 @@ from production import Production
 def pytest_configure(config):
     # A shell starts background jobs with SIGINT ignored, and programs started here would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    # nohup does the same with SIGHUP. Unlike an ignored signal, a handler is not inherited.
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
     config.addinivalue_line("markers", "moonraft: only meaningful against moonraft, skipped when the target is etcd")
     config.addinivalue_line(
         "markers", "etcd_differs(reason, before=None, run=True): etcd fails this test, in every release or before the "

@@ -213,7 +213,8 @@ def test_a_member_that_is_restored_beside_its_running_cluster_serves_no_clients(
     pods[0].lose_volume()
     run([SERVER_BINARY, "snapshot", "restore", tmp_path / "backup.db", "--config", pods.file, "--name", "m1"])
     assert pods[0].spawn().waits_because("another cluster counts this member as its own")
-    assert pods[1].is_ready()
+    # The lost member may have been the leader.
+    eventually(pods[1].is_ready, 30)
 
 
 def test_a_file_that_names_other_members_removes_nobody(pods):
