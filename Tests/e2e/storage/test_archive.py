@@ -281,6 +281,33 @@ def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_
     assert sorted(found) == [[b"common", b"first"], [b"common", b"second"]]
 
 
+def test_a_base_backup_after_a_rollback_and_an_outage_deletes_nothing_of_the_old_history(start, tmp_path):
+    """Base backups were retried before the changes, and compared only revisions, which had passed the old ones by then."""
+    directory = tmp_path / "archive"
+    server = start(directory, "--backup.keep", "2")
+    eventually(lambda: backups(directory), 30)
+    server.terminate()
+    shutil.copytree(server.data, tmp_path / "copy")
+    archived_put(server.start(), directory, b"precious")
+    server.terminate()
+    history = backup("list", directory).stdout.splitlines()[1].split()[0]
+
+    shutil.rmtree(server.data)
+    (tmp_path / "copy").rename(server.data)
+    directory.rename(tmp_path / "unreachable")
+    directory.write_text("")
+    server.flags += ["--backup.interval", "1s"]
+    client = server.start().client()
+    for _ in range(5):
+        client.put(b"other")
+    eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 13, 60)
+    directory.unlink()
+    (tmp_path / "unreachable").rename(directory)
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 60)
+    server.kill()
+    assert archived_keys("newest", directory, "--history", history) == {b"precious": b"1"}
+
+
 def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
     directory = tmp_path / "archive"
     with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:

@@ -113,6 +113,21 @@ final class ArchiveContext: Sendable {
         }
     }
 
+    /// Compares the archive with this member's log, and begins the next history if the log does not continue it.
+    @discardableResult
+    func findEnd(on workers: StoreWorkers) throws -> ArchiveEnd {
+        let timeline = try scan(on: workers).timeline
+        let end = ArchiveEnd(of: timeline)
+        let calls = ReplicaCalls(node: node)
+        try calls.catchUp()
+        let log = try calls.appliedLog(from: end.index)
+        guard timeline.isLeft(by: log) else {
+            return end.index > 0 ? end : ArchiveEnd(history: end.history, index: log.forkIndex)
+        }
+        progress.withLock { $0.histories.formUnion([timeline.history, timeline.history &+ 1]) }
+        return ArchiveEnd(history: timeline.history &+ 1, index: log.forkIndex)
+    }
+
     func remove(_ names: [String], on workers: StoreWorkers) throws {
         if names.isEmpty { return }
         try workers.run { [store] job in

@@ -74,6 +74,10 @@ final class BaseBackups {
 
     private func make(at time: Int64) throws {
         let begun = Instant.now
+        // The thread of changes may not have noticed a rollback yet. This backup would then displace those of the old history.
+        if options.changeInterval > .zero, context.progress.withLock({ $0.run == nil }) {
+            try context.findEnd(on: workers)
+        }
         // The revision must be read after the scan, or later objects would look like those of another history.
         let plan = try context.scan(on: workers)
         let calls = ReplicaCalls(node: node)

@@ -116,7 +116,7 @@ final class ChangeShipper {
     private func ship() throws {
         // A base backup has begun the next history, or another member has begun one for the same data.
         if let history = end?.history, context.progress.withLock({ $0.hasReplaced(history) }) { resign() }
-        var end = try end ?? findEnd()
+        var end = try end ?? context.findEnd(on: workers)
         self.end = end
         if applied <= end.index { return }
         let log = try calls.appliedLog(from: end.index + 1)
@@ -155,18 +155,6 @@ final class ChangeShipper {
         end = ArchiveEnd(history: end.history, index: index)
         self.end = end
         wakeBases()
-    }
-
-    private func findEnd() throws -> ArchiveEnd {
-        let timeline = try context.scan(on: workers).timeline
-        let end = ArchiveEnd(of: timeline)
-        try calls.catchUp()
-        let log = try calls.appliedLog(from: end.index)
-        guard timeline.isLeft(by: log) else {
-            return end.index > 0 ? end : ArchiveEnd(history: end.history, index: log.forkIndex)
-        }
-        context.progress.withLock { $0.histories.formUnion([timeline.history, timeline.history &+ 1]) }
-        return ArchiveEnd(history: timeline.history &+ 1, index: log.forkIndex)
     }
 
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
