@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Swift 6.3.1 (the installed toolchain): as root, `nice swift build` runs the compiler at normal priority. The worker threads
-# of Dispatch set their own nice values, and the processes that they start inherit those. The scheduling policy survives.
+# Swift 6.3.1 (the installed toolchain): as root, `nice swift build` runs the compiler at normal priority. The scheduling
+# policy does reach it.
 # Seen: under `nice -n 19` the compiler has the nice value 0; under `chrt --idle 0` it has the policy IDL.
 # The script needs root with CAP_SYS_NICE, as on many CI machines.
 . "$(dirname "$0")/lib.sh"

@@ -5,7 +5,7 @@
 # flag for colours in a terminal. Either difference would compile every module again.
 export SWIFT_DETERMINISTIC_HASHING=1
 
-# The compiler needs about a sixth less time in a virtual machine if its heap has transparent huge pages.
+# The compiler needs less time in a virtual machine if its heap has transparent huge pages.
 export GLIBC_TUNABLES="${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000}"
 
 exec swift build --no-color-diagnostics "$@"

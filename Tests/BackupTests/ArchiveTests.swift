@@ -4,12 +4,14 @@ import Testing
 
 @testable import MoonraftBackup
 @testable import MoonraftReplica
+@testable import MoonraftStateMachine
 
 /// What the names in an archive say, and who continues it. In these tests, time and revision are equal to the index.
 struct ArchiveTests {
     private func base(_ index: LogIndex) -> BackupName {
         var name = BackupName(cluster: 7, time: Int64(index), revision: Int64(index), history: 1, writer: 1)
         name.index = index
+        name.revisionTime = Int64(index)
         return name
     }
 
@@ -36,7 +38,7 @@ struct ArchiveTests {
     @Test func namesCanBeReadBack() {
         var encrypted = base(5)
         encrypted.recipients = 0xAB
-        #expect(encrypted.text == "moonraft-7-19700101T000005Z-r5-1-1-i5-kab.db.age")
+        #expect(encrypted.text == "moonraft-7-19700101T000005Z-r5-1-1-i5-t5-kab.db.age")
         #expect(BackupName(encrypted.text) == encrypted && ChangesName(changes(3...9).text) == changes(3...9))
         #expect(ChangesName(changes(3...9).text.replacing("i3-", with: "i30-")) == nil)
     }
@@ -75,13 +77,42 @@ struct ArchiveTests {
     }
 
     @Test func aLogThatHasGoneBackOrWasForcedLeavesItsTimeline() {
-        func isLeft(at index: LogIndex, term: Term = 2, forkIndex: LogIndex = 0) -> Bool {
+        func isLeft(at index: LogIndex, term: Term = 2, revision: Int64 = 10, forkIndex: LogIndex = 0) -> Bool {
             let log = AppliedLog(
-                entries: [entry(10, term: term)], index: index, revision: 1, runningHash: 0, forkIndex: forkIndex)
+                entries: [entry(10, term: term)], index: index, revision: revision, runningHash: 0,
+                times: RevisionTimes(), forkIndex: forkIndex)
             return timeline(bases: [5], 2...10).isLeft(by: log)
         }
         #expect(!isLeft(at: 10) && !isLeft(at: 20, forkIndex: 1))
         #expect(isLeft(at: 9) && isLeft(at: 20, term: 3) && isLeft(at: 20, forkIndex: 15))
+        #expect(isLeft(at: 20, revision: 9))
+    }
+
+    @Test func aRevisionThatWasWrittenAgainShowsARollbackWithoutAnyEntry() {
+        func isLeft(_ timeline: Timeline, clock: (_ revision: Int64) -> Int64) -> Bool {
+            var times = RevisionTimes()
+            for revision: Int64 in 2...5_000 { times.note(second: clock(revision), revision: revision - 1) }
+            return timeline.isLeft(
+                by: AppliedLog(entries: [], index: 5_000, revision: 5_000, runningHash: 0, times: times, forkIndex: 0))
+        }
+        for timeline in [timeline(bases: [10]), timeline(bases: [5], 2...10), timeline(bases: [5, 10], 2...7)] {
+            #expect(isLeft(timeline) { $0 < 10 ? $0 : $0 + 100 })
+            #expect(!isLeft(timeline) { $0 })
+            #expect(!isLeft(timeline) { $0 <= 10 ? $0 : $0 + 100 }, "the next leader's clock is ahead")
+            #expect(!isLeft(timeline) { $0 <= 10 ? $0 : $0 - 8 }, "the next leader's clock is behind")
+        }
+    }
+
+    @Test func aMemberThatLacksEntriesWaitsOnlyIfAnotherCanStillArchiveThem() {
+        var turn = ShippingTurn()
+        for archived: [MemberID: LogIndex] in [[2: 30], [:]] {
+            _ = turn.isMine(view(1, archived: archived), applied: 40, options: BackupOptions(), now: .now)
+        }
+        var alone = view(1)
+        alone.reachable = []
+        #expect(turn.standInTime(forEntriesThrough: 31, view(1), options: BackupOptions()) == .seconds(7))
+        #expect(turn.standInTime(forEntriesThrough: 30, view(1), options: BackupOptions()) == .zero)
+        #expect(turn.standInTime(forEntriesThrough: 31, alone, options: BackupOptions()) == .zero)
     }
 
     @Test func theNextMemberStandsInWhileTheFirstArchivesNothing() {

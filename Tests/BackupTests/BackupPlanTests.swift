@@ -131,7 +131,7 @@ struct BackupPlanTests {
         let made = (0...4).map { name($0, revision: 2_000_000 - $0) }
         let plan = plan(old + made)
         #expect(plan.surplus(after: made[0]) == [made[4], made[3]])
-        #expect(Set(plan.otherData(at: 2_000_000)) == Set(old))
+        #expect(Set(plan.foreignBackups) == Set(old))
         // They also do not count as the newest backup of the new data.
         #expect(self.plan([name(60, history: 0xEE, writer: 0xEE)]).secondsLeft(at: now, since: now) == 0)
     }
@@ -142,20 +142,20 @@ struct BackupPlanTests {
         #expect(plan(higher + made).surplus(after: made[0]) == [made[3]])
     }
 
-    @Test func aClusterThatWentBackBeginsANewHistory() {
+    @Test func theBackupsOfAHistoryThatHasEndedStay() {
         // All members run on older copies of their disks, so their data directories are known.
         let old = (1...5).map { name($0 * hour, revision: 500 - $0, history: 0x70) }
-        let before = plan(old)
-        #expect(before.name(cluster: 7, at: now, revision: 499).history == 0x70)
-        #expect(before.name(cluster: 7, at: now, revision: 498).history == 0x71)
-        #expect(Set(before.otherData(at: 498)) == Set(old))
+        #expect(plan(old).name(cluster: 7, at: now, revision: 499).history == 0x70)
+        let ended = plan(old, known: [0x70, 0x71])
+        #expect(ended.name(cluster: 7, at: now, revision: 498).history == 0x71)
+        #expect(Set(ended.foreignBackups) == Set(old) && ended.dispensable(at: now).isEmpty)
 
         // The old files also stay when the new data has passed their revisions, and after a restart.
         let made = (0...3).map { name($0, revision: 900 - $0, history: 0x71) }
         let after = plan(old + made, view(reported: [BackupAnnouncement(time: now, history: 0x70)]))
         #expect(after.surplus(after: made[0]) == [made[3]])
         #expect(after.name(cluster: 7, at: now, revision: 901).history == 0x71)
-        #expect(Set(after.otherData(at: 901)) == Set(old))
+        #expect(Set(after.foreignBackups) == Set(old))
     }
 
     @Test func filesFromTheFutureGoBeforeThoseWithATrueTime() {
@@ -174,7 +174,7 @@ struct BackupPlanTests {
         // Before that, this member remembers the history, or hears of it.
         let reported = view(reported: [BackupAnnouncement(time: now, history: 0xB9)])
         for plan in [plan(left, known: [0xB9]), plan(left, reported)] {
-            #expect(plan.otherData(at: .max).isEmpty)
+            #expect(plan.foreignBackups.isEmpty)
             #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).history == 0xB9)
         }
     }

@@ -18,7 +18,7 @@ func archiveHarnesses() throws -> [Harness] {
     }
     let names = """
         moonraft-1-20260131T120000Z-r5-2-3-i7.db changes-1-20260131T120001Z-r6-2-3-i8-9-a.zst \
-        changes-1-20260131T120005Z-r9-2-3-i12-14-b.zst.age moonraft-1-20260131T120004Z-r8-2-3-i13-kf.db.age
+        changes-1-20260131T120005Z-r9-2-3-i12-14-b.zst.age moonraft-1-20260131T120004Z-r8-2-3-i13-t9-kf.db.age
         """
     return [
         Harness("age file", seeds: [encrypted]) { input in

@@ -1,6 +1,6 @@
 """Runs the production profile under a mix of everything that repeats in a long life, and fails if a member keeps growing.
 
-Logins, new TLS connections, watches, leases, reloads and activations of plugins come thousands of times faster than in
+Logins, new TLS connections, watches, leases, reloads, activations of plugins, backups and traces come far more often than in
 production. Everything with a bound has a small one, so that the members reach their steady state in the first third.
 """
 
@@ -24,12 +24,15 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "e2e/support"))
 import grpc
 
 from accounts import add_user
+from archives import age_key, await_revision, backup
+from collectors import GRPCCollector
 from harness import ROOT, prefix_end
 from production import BINDINGS, Production
 
 TOKEN_SECONDS = 10
 FLAGS = ["--auth-token-ttl", str(TOKEN_SECONDS), "--snapshot-count", "2000", "--snapshot-catchup-entries", "500",
-         "--storage.wal-segment-size", "2MiB"]
+         "--storage.wal-segment-size", "2MiB", "--backup.interval", "30s", "--backup.keep", "4",
+         "--backup.change-interval", "100ms", "--enable-distributed-tracing", "--distributed-tracing-sampling-rate", "50000"]
 #: A member reloads only if it has plugins of its own, beside the shared ones.
 OWN_BINDINGS = """
 [[plugin]]
@@ -41,6 +44,7 @@ LEASE_SECONDS = 2
 RECENT_LOG_BYTES = 4096
 #: A failed round fails the run. But a run of hours still measures the growth, unless so many fail.
 MAX_FAILED_ROUNDS = 100
+ARCHIVE_WARNINGS = ("has a gap", "objects have disappeared", "backups of other data")
 MiB = 1 << 20
 #: How much more a member may use in the last third of the run than in the middle one.
 TOLERATED = {"memory": 1 * MiB, "files": 4, "threads": 1, "data directory": 3 * MiB}
@@ -76,6 +80,19 @@ class TokenUse(grpc.UnaryUnaryClientInterceptor):
         if outcome.exception() is None:
             self.last = begun
         return outcome
+
+
+class CountingCollector(GRPCCollector):
+    """Keeps no request, because a run of hours has too many."""
+
+    span_count = 0
+
+    def take(self, request, headers):
+        response = super().take(request, headers)
+        self.span_count += sum(len(scope.spans) for group in request.resource_spans for scope in group.scope_spans)
+        self.requests.clear()
+        self.headers.clear()
+        return response
 
 
 class Mix:
@@ -194,17 +211,36 @@ def soak(production, seconds):
     return samples, failures
 
 
+def check_archive(production, archive, key):
+    """Stops the members, and returns the problems of their archive."""
+    with production.leader().client() as client:
+        await_revision(client.revision(), archive)
+    for member in production.members:
+        member.kill()
+    problems = ["%s: %s" % (member.name, line) for member in production.members for line in member.log_text().splitlines()
+                if any(warning in line for warning in ARCHIVE_WARNINGS)]
+    verified = backup("verify", archive, "--all", "--identity", key, check=False)
+    print(verified.stdout, end="")
+    return problems + [verified.stderr] if verified.returncode else problems
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=600)
     options = parser.parse_args()
 
-    with tempfile.TemporaryDirectory(prefix="moonraft-soak-") as directory:
-        own = Path(directory, "own.toml")
+    with tempfile.TemporaryDirectory(prefix="moonraft-soak-") as directory, CountingCollector() as collector:
+        own, archive, key = (Path(directory, name) for name in ("own.toml", "archive", "key"))
         own.write_text(OWN_BINDINGS)
-        flags = [*FLAGS, "--config", str(own), "--plugins.folder", str(ROOT / "Benchmarks/plugins")]
+        flags = [*FLAGS, "--config", str(own), "--plugins.folder", str(ROOT / "Benchmarks/plugins"),
+                 "--backup.folder", str(archive), "--backup.recipients", age_key(key),
+                 "--distributed-tracing-address", collector.address]
         with Production(directory, flags) as production:
             samples, failures = soak(production.start(), options.seconds)
+            problems = check_archive(production, archive, key)
+    print("spans:", collector.span_count)
+    if not collector.span_count:
+        problems.append("no trace has arrived")
     growing = []
     for member, measure in itertools.product(samples, TOLERATED):
         values = [sample[measure] for sample in samples[member]]
@@ -213,7 +249,7 @@ def main():
         print("%s %-15s %s%s" % (member, measure, " ".join(shown), " MiB" * (TOLERATED[measure] >= MiB)))
         if growth(values) > TOLERATED[measure]:
             growing.append("%s of %s" % (measure, member))
-    problems = ["still growing: " + each for each in growing] + ["failed round: " + each for each in failures]
+    problems += ["still growing: " + each for each in growing] + ["failed round: " + each for each in failures]
     if problems:
         sys.exit("\n".join(problems))
 

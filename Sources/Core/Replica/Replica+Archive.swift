@@ -8,7 +8,7 @@ extension Replica {
         AppliedLog(
             entries: raft.log.entries(from: max(index, raft.log.firstIndex), through: machine.appliedIndex),
             index: machine.appliedIndex, revision: machine.store.currentRevision, runningHash: machine.runningHash,
-            second: machine.times.newestSecond, forkIndex: machine.history.forkIndex)
+            times: machine.times, forkIndex: machine.history.forkIndex)
     }
 }
 

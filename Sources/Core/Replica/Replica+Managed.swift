@@ -82,7 +82,8 @@ extension Replica {
             return propose(.remove(id), "removing \(view.describe(id)), which is not among the \(size) wanted members")
         case .verify:
             guard hashComparison.requestVerification() else { return nil }
-            return "a shrink waits until the members have verified their databases, which needs version 0.6 or later"
+            return "a shrink waits until the members have verified their databases"
+                + (mayUse(.version06) ? "" : ", which needs version 0.6 or later")
         case .handOver(let target):
             guard (try? raft.transferLeadership(to: target)) != nil else { return nil }
             return "transferring leadership to \(view.describe(target)), because this member is not wanted"

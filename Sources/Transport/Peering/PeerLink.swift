@@ -73,7 +73,7 @@ final class PeerLink: PeerConnectionOwner {
     /// The URL at which the peer is connected, or the reason why it is not.
     var connectedURL: Result<String, PeerQueryResponse.Failure> {
         if case .open = state { return .success(url) }
-        return .failure(lastTrouble.map { .init(message: $0) } ?? .notConnected)
+        return .failure(lastTrouble.map { .init(message: "last attempt: \($0)") } ?? .notConnected)
     }
 
     // MARK: Membership

@@ -8,6 +8,7 @@ import itertools
 import os
 import random
 import shutil
+import signal
 import threading
 import time
 from datetime import datetime, timezone
@@ -308,6 +309,58 @@ def test_a_base_backup_after_a_rollback_and_an_outage_deletes_nothing_of_the_old
     assert archived_keys("newest", directory, "--history", history) == {b"precious": b"1"}
 
 
+@pytest.mark.parametrize("change_interval", ["0", "60s"])
+def test_a_rollback_of_writes_that_only_a_base_backup_has_begins_another_history(start, tmp_path, change_interval):
+    """Only the last archived change was compared, so the old history was continued, and its backups expired."""
+    directory = tmp_path / "archive"
+    server = start(directory, "--backup.change-interval", change_interval, "--backup.interval", "1s", "--backup.keep", "2")
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 30)
+    server.signal(signal.SIGSTOP)
+    shutil.copytree(server.data, tmp_path / "copy")
+    server.signal(signal.SIGCONT)
+    archived_put(server, directory, b"precious")
+    server.kill()
+    history = backup("list", directory).stdout.splitlines()[1].split()[0]
+
+    # The cluster passes the old revision and index before it sees the archive again.
+    shutil.rmtree(server.data)
+    (tmp_path / "copy").rename(server.data)
+    flags, server.flags = server.flags, []
+    next_second()
+    client = server.start().client()
+    for _ in range(5):
+        client.put(b"other")
+    server.terminate()
+    server.flags = flags
+    server.start()
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 60)
+    server.kill()
+    assert archived_keys("newest", directory, "--history", history) == {b"precious": b"1"}
+    assert "backups of other data" in server.log_text()
+
+
+def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
+    """It skipped the entries between the stand-in's last upload and its snapshot, although the stand-in still had them."""
+    directory = tmp_path / "archive"
+    flags = ["--backup.folder", str(directory), "--backup.change-interval", "3s", "--limits.memory", "64MiB"]
+    with Cluster(tmp_path, 3, flags) as cluster:
+        cluster.start()
+        leader = cluster.wait_leader()
+        await_revision(1, directory)
+        first = min(cluster.followers(), key=lambda member: (member.id < leader.id, member.id))
+        first.kill()
+        # Each round fits into the log's 8 MiB, but all of them do not.
+        for _ in range(4):
+            for _ in range(3):
+                revision = leader.client.put(b"large", bytes(1 << 20)).header.revision
+            await_revision(revision, directory)
+        first.spawn()
+        eventually(lambda: leader.client.put(b"key") and "snapshot received" in first.log_text(), 60)
+        revision = leader.client.put(b"last").header.revision
+        await_revision(revision, directory)
+        assert windows(directory) == [(1, revision)] and "has a gap" not in first.log_text()
+
+
 def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
     directory = tmp_path / "archive"
     with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
@@ -383,6 +436,23 @@ def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(st
     inside = backup("verify", location, "--to", begin - 1, variables=bucket.variables, check=False)
     assert "has a gap" in inside.stderr and "--to r%d restores it" % end in inside.stderr
     assert "has a gap" in server.log_text()
+
+
+def test_a_gap_during_the_upload_of_the_first_base_backup_is_logged(start, bucket):
+    takes_bases, takes_changes = threading.Event(), threading.Event()
+
+    def hold_uploads(method, path):
+        if method == "PUT":
+            (takes_bases if "moonraft-" in path else takes_changes).wait(120)
+    bucket.fault = hold_uploads
+    server = start("s3://backups/first", "--limits.memory", "64MiB", env=bucket.variables)
+    eventually(lambda: any(method == "PUT" and "changes-" in path for method, path, _ in list(bucket.requests)), 30)
+    client = server.client()
+    for _ in range(30):
+        client.put(b"large", bytes(1 << 20), timeout=10)
+    takes_changes.set()
+    eventually(lambda: "has a gap" in server.log_text(), 30)
+    takes_bases.set()
 
 
 @pytest.mark.parametrize("rounds, points", [(3, 15), pytest.param(12, 100, marks=pytest.mark.long)])

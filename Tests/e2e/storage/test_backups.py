@@ -75,10 +75,10 @@ def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
     server = start(*flags(directory, 3, "1h"))
     saved = eventually(lambda: backups(directory), 30)[0]
     server.stop()
-    _, cluster, made, revision, history, writer, index = saved.stem.split("-")
+    _, cluster, made, revision, history, writer, *rest = saved.stem.split("-")
 
     def unfinished(cluster, writer):
-        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer, index]) + ".db.part")
+        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer, *rest]) + ".db.part")
         path.touch()
         return path
     own, foreign = unfinished(cluster, writer), [unfinished(cluster, "1"), unfinished("1", writer)]

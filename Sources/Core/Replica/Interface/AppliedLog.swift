@@ -1,4 +1,5 @@
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// The last applied entries of a member, and the state after them.
 package struct AppliedLog: Sendable {
@@ -7,8 +8,10 @@ package struct AppliedLog: Sendable {
     package var index: LogIndex
     package var revision: Int64
     package var runningHash: UInt32
-    /// See `RevisionTimes.newestSecond`.
-    package var second: Int64?
+    package var times: RevisionTimes
     /// See `HistoryIdentity.forkIndex`.
     package var forkIndex: LogIndex
+
+    /// The index of the entry before `entries`.
+    package var previousIndex: LogIndex { index - LogIndex(entries.count) }
 }

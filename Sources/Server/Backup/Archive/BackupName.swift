@@ -1,7 +1,7 @@
 import MoonraftBase
 
-/// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678.db`, with ids in hexadecimal. That of an
-/// encrypted one ends with `-kRECIPIENTS.db.age`.
+/// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678-t1769860799.db`, with ids in
+/// hexadecimal. That of an encrypted one ends with `-kRECIPIENTS.db.age`.
 package struct BackupName: Hashable, Sendable {
     static let prefix = "moonraft-"
 
@@ -16,8 +16,11 @@ package struct BackupName: Hashable, Sendable {
     /// The data directory from which the file was made (`BackupView.number`). Several members can share
     /// `backup.folder`.
     package var writer: UInt32
-    /// The same for the log's index. Nil in the names of release 0.5, which archived no changes.
+    /// The log's index when the copy began. Nil in the names of release 0.5, which archived no changes.
     package var index: UInt64?
+    /// The earliest second in which `revision` can have been written, by the leader's clock; nil if the cluster has no record of
+    /// it. A cluster that has been rolled back writes the same revision later.
+    package var revisionTime: Int64?
     /// A hash of the recipients; nil if the file is not encrypted.
     package var recipients: UInt32?
 
@@ -38,8 +41,10 @@ package struct BackupName: Hashable, Sendable {
             let writer = UInt32(parts[5], radix: 16)
         else { return nil }
         self.init(cluster: cluster, time: time, revision: revision, history: history, writer: writer)
-        if parts.count > 6 { index = UInt64(parts[6].dropFirst()).flatMap { $0 <= ChangesName.maxIndex ? $0 : nil } }
-        if parts.count > 7 { recipients = UInt32(parts[7].dropFirst(), radix: 16) }
+        func field(_ tag: Character) -> Substring? { parts.dropFirst(6).first { $0.first == tag }?.dropFirst() }
+        index = field("i").flatMap { UInt64($0) }.flatMap { $0 <= ChangesName.maxIndex ? $0 : nil }
+        revisionTime = field("t").flatMap { Int64($0) }
+        recipients = field("k").flatMap { UInt32($0, radix: 16) }
         // Other spellings, such as `r+5`, would lead to another file.
         if text != file { return nil }
     }
@@ -47,7 +52,8 @@ package struct BackupName: Hashable, Sendable {
     package var text: String {
         """
         \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
-        \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
+        \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(revisionTime.map { "-t\($0)" } ?? "")\
+        \(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """
     }
 }

@@ -113,19 +113,22 @@ final class ArchiveContext: Sendable {
         }
     }
 
-    /// Compares the archive with this member's log, and begins the next history if the log does not continue it.
-    @discardableResult
-    func findEnd(on workers: StoreWorkers) throws -> ArchiveEnd {
-        let timeline = try scan(on: workers).timeline
-        let end = ArchiveEnd(of: timeline)
+    /// Lists the archive, catches up with the leader, and ends each history that this member's log does not continue. A member
+    /// calls it before each base backup, and when it takes over the changes.
+    ///
+    /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm.
+    func scanForWriting(on workers: StoreWorkers) throws -> BackupPlan? {
         let calls = ReplicaCalls(node: node)
-        try calls.catchUp()
-        let log = try calls.appliedLog(from: end.index)
-        guard timeline.isLeft(by: log) else {
-            return end.index > 0 ? end : ArchiveEnd(history: end.history, index: log.forkIndex)
+        // Each round ends a history that has objects, so the archive bounds the number of rounds.
+        while true {
+            // The log must be read after the scan, or later objects would look like those of another history.
+            let plan = try scan(on: workers)
+            try calls.catchUp()
+            guard mayWrite else { return nil }
+            let left = try plan.timelines.filter { $0.isLeft(by: try calls.appliedLog(from: ArchiveEnd(of: $0).index)) }
+            if left.isEmpty { return plan }
+            progress.withLock { $0.histories.formUnion(left.map { $0.history &+ 1 }) }
         }
-        progress.withLock { $0.histories.formUnion([timeline.history, timeline.history &+ 1]) }
-        return ArchiveEnd(history: timeline.history &+ 1, index: log.forkIndex)
     }
 
     func remove(_ names: [String], on workers: StoreWorkers) throws {

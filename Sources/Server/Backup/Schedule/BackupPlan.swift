@@ -43,8 +43,8 @@ package struct BackupPlan: Sendable {
     private let names: [BackupName]
     /// The same for changes.
     private let changes: [ChangesName]
-    /// Backups under the same cluster id that hold other data.
-    private let foreignBackups: [BackupName]
+    /// Backups under the same cluster id that hold other data. Rotation leaves them alone.
+    package let foreignBackups: [BackupName]
     private let view: BackupView
     private let options: BackupOptions
 
@@ -92,6 +92,9 @@ package struct BackupPlan: Sendable {
     /// The history that this member continues.
     var timeline: Timeline { Timeline(history: current.min() ?? view.firstHistory, bases: names, changes: changes) }
 
+    /// All histories that have not ended, and whose objects this member may therefore delete.
+    var timelines: [Timeline] { current.sorted().map { Timeline(history: $0, bases: names, changes: changes) } }
+
     // MARK: When
 
     /// The newest backup in the directory. A time in the future comes from a clock that was wrong, and would stop the
@@ -121,18 +124,12 @@ package struct BackupPlan: Sendable {
 
     // MARK: What stays
 
-    /// A new backup of this member. `revision` is that of the cluster's data after this scan.
+    /// A new backup of this member.
     package func name(cluster: UInt64, at time: Int64, revision: Int64) -> BackupName {
-        let history = timeline.history &+ (hasGoneBack(to: revision) ? 1 : 0)
-        var name = BackupName(cluster: cluster, time: time, revision: revision, history: history, writer: view.writer)
+        var name = BackupName(
+            cluster: cluster, time: time, revision: revision, history: timeline.history, writer: view.writer)
         name.recipients = options.recipientsHash
         return name
-    }
-
-    /// Whether the cluster has lost revisions that are in a backup, for example because all members run on old copies
-    /// of their disks. The backup existed before the cluster reported its revision, so there is no other explanation.
-    private func hasGoneBack(to revision: Int64) -> Bool {
-        names.contains { $0.revision > revision } || changes.contains { $0.revision > revision }
     }
 
     /// The backups beyond `keep`, oldest first. The one that was just made and checked always stays, and so does
@@ -176,11 +173,6 @@ package struct BackupPlan: Sendable {
             (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
         }
         return names.filter { $0 != made && $0.revision <= made.revision }.sorted { age($0) < age($1) }
-    }
-
-    /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this scan.
-    package func otherData(at revision: Int64) -> [BackupName] {
-        foreignBackups + (hasGoneBack(to: revision) ? names : [])
     }
 
     /// How far the clocks of members that share a directory may differ, in seconds.

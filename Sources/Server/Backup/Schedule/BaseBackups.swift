@@ -74,22 +74,15 @@ final class BaseBackups {
 
     private func make(at time: Int64) throws {
         let begun = Instant.now
-        // The thread of changes may not have noticed a rollback yet. This backup would then displace those of the old history.
-        if options.changeInterval > .zero, context.progress.withLock({ $0.run == nil }) {
-            try context.findEnd(on: workers)
-        }
-        // The revision must be read after the scan, or later objects would look like those of another history.
-        let plan = try context.scan(on: workers)
+        guard let plan = try context.scanForWriting(on: workers) else { return }
         let calls = ReplicaCalls(node: node)
-        try calls.catchUp()
         let backend = try calls.committedBackend()
-        // A member that was offline learns only now of an alarm that was raised meanwhile.
         guard context.mayWrite, let meta = try backend.committedMeta() else { return }
         var name = plan.name(cluster: node.clusterID, at: time, revision: meta.currentRevision)
         name.index = meta.appliedIndex
+        name.revisionTime = try calls.appliedLog(from: meta.appliedIndex).times.seconds(of: name.revision)?.lowerBound
         let size = try backend.sizes().inUseBytes
-        // The backups of a history that has ended belong to other data.
-        if name.history == plan.timeline.history { _ = try makeRoom(for: size, plan) }
+        _ = try makeRoom(for: size, plan)
         let bytes = try workers.run { [context, name] job in
             try context.store.checkSpace(for: size)
             return try Self.save(backend, as: name, context, job)
@@ -112,7 +105,7 @@ final class BaseBackups {
             .backupSaved(
                 file: "\(location)/\(name.text)", revision: name.revision, bytes: bytes, took: took,
                 removed: expired.count))
-        let others = plan.otherData(at: name.revision)
+        let others = plan.foreignBackups
         if others.count > mentioned, let best = others.max(by: { $0.revision < $1.revision }) {
             node.report(.backupsOfOtherData(directory: location, count: others.count, newest: best.text))
         }
@@ -179,5 +172,4 @@ final class BaseBackups {
     private func remove(_ bases: [BackupName], _ plan: BackupPlan) throws {
         try context.remove(bases.map(\.text) + plan.obsoleteChanges(without: bases).map(\.text), on: workers)
     }
-
 }

@@ -6,7 +6,7 @@ import MoonraftReplica
 /// Archives the committed entries of the log. Confined to the thread `archive`.
 ///
 /// It takes them from the log in memory, so a write does no work for it, and a store that is slow or gone costs only the bounded
-/// memory of that log. If the log has dropped entries meanwhile, the archive gets a gap and a new base backup.
+/// memory of that log. If every member has dropped entries meanwhile, the archive gets a gap and a new base backup.
 final class ChangeShipper {
     /// Small objects are replaced by one when there are this many, or when they have this size together.
     private static let maxSmallObjects = 300
@@ -31,6 +31,8 @@ final class ChangeShipper {
             }
         }
     }
+    /// Since when this member has lacked the entries that the archive needs next.
+    private var lackingSince: Instant?
     /// The last objects of this member, without a gap, and their frames. It could not read them back.
     private var small: (names: [ChangesName], frames: [UInt8]) = ([], [])
 
@@ -88,6 +90,7 @@ final class ChangeShipper {
     private func resign() {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
+        lackingSince = nil
         small = ([], [])
         context.statistics.withLock { $0.areChangesFailing = false }
     }
@@ -116,25 +119,23 @@ final class ChangeShipper {
     private func ship() throws {
         // A base backup has begun the next history, or another member has begun one for the same data.
         if let history = end?.history, context.progress.withLock({ $0.hasReplaced(history) }) { resign() }
-        var end = try end ?? context.findEnd(on: workers)
-        self.end = end
-        if applied <= end.index { return }
-        let log = try calls.appliedLog(from: end.index + 1)
-        guard let first = log.entries.first, let last = log.entries.last else {
-            // A snapshot has replaced the log.
-            if log.index > end.index { try skip(to: log.index, &end) }
-            return
-        }
-        if first.index > end.index + 1 { try skip(to: first.index - 1, &end) }
+        if end == nil { end = try findEnd() }
+        guard let archived = end?.index, applied > archived else { return }
+        let log = try calls.appliedLog(from: archived + 1)
+        if log.previousIndex > archived { try passMissingEntries(through: log.previousIndex) }
+        guard let end, end.index >= log.previousIndex else { return }
+        let entries = log.entries.drop { $0.index <= end.index }
+        guard let first = entries.first, let last = entries.last else { return }
         let name = ChangesName(
-            cluster: node.clusterID, time: log.second ?? secondsSince1970(), revision: log.revision,
+            cluster: node.clusterID, time: log.times.newestSecond ?? secondsSince1970(), revision: log.revision,
             history: end.history,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
             isEncrypted: !context.options.recipients.isEmpty)
-        let frames = ChangeFrame.encode(log.entries[...], cluster: node.clusterID, runningHash: log.runningHash)
+        let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
         if small.frames.count + frames.count > Self.maxSmallBytes { try merge() }
         try write(frames, as: name)
         self.end?.index = last.index
+        lackingSince = nil
         context.statistics.withLock { $0.changeBytes += UInt64(frames.count) }
         if context.progress.withLock({ $0.needsBase }) { wakeBases() }
         if frames.count > Self.maxSmallBytes { return }
@@ -143,17 +144,33 @@ final class ChangeShipper {
         if small.names.count >= Self.maxSmallObjects { try merge() }
     }
 
-    /// Continues after entries that this member no longer has, or has never had.
-    private func skip(to index: LogIndex, _ end: inout ArchiveEnd) throws {
+    /// Nil if this member must not write.
+    private func findEnd() throws -> ArchiveEnd? {
+        guard let timeline = try context.scanForWriting(on: workers)?.timeline else { return nil }
+        let end = ArchiveEnd(of: timeline)
+        if end.index > 0 { return end }
+        return ArchiveEnd(history: end.history, index: try calls.appliedLog(from: applied).forkIndex)
+    }
+
+    /// Moves `end` past entries that this member has dropped, or has received only in a snapshot. Another member may still have
+    /// them, so `end` stays until that member has had the time to stand in.
+    private func passMissingEntries(through index: LogIndex) throws {
+        let now = Instant.now
+        let since = lackingSince ?? now
+        lackingSince = since
         try merge()
-        if context.progress.withLock({ $0.base?.history == end.history }) {
+        end = try findEnd()
+        guard let end, end.index < index else { return }
+        if end.hasChanges || context.progress.withLock({ $0.base?.history == end.history }) {
+            if now < since + turn.standInTime(forEntriesThrough: index, context.view(), options: context.options) {
+                return
+            }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
                 + "longer has in memory; a base backup will follow the gap"
             node.report(.note(.warning, text))
         }
-        end = ArchiveEnd(history: end.history, index: index)
-        self.end = end
+        self.end = ArchiveEnd(history: end.history, index: index)
         wakeBases()
     }
 
@@ -184,5 +201,4 @@ final class ChangeShipper {
             }
         }.detach()
     }
-
 }

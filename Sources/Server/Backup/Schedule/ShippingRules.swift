@@ -34,15 +34,25 @@ struct ShippingTurn {
 
     private var lag = LagMeter()
     private var isMine = false
+    /// The last entry that another member has announced. An announcement ends with that member's turn, but its objects stay.
+    private var archivedByOthers: LogIndex = 0
 
     mutating func isMine(_ view: BackupView, applied: LogIndex, options: BackupOptions, now: Instant) -> Bool {
         if options.everyMember { return true }
+        archivedByOthers = view.archived.values.map(\.index).reduce(archivedByOthers, max)
         // Without a leader, the last entries are worth all the more.
         guard let predecessors = view.predecessors else { return isMine }
         let archived = predecessors.compactMap { view.archived[$0]?.index }.max() ?? 0
         let waited = lag.note(archived, applied: applied, now: now)
         isMine = predecessors.isEmpty || waited > options.changeInterval + Self.patience * predecessors.count
         return isMine
+    }
+
+    /// How long another member may need to stand in for entries that this one lacks. Zero if waiting cannot help.
+    func standInTime(forEntriesThrough index: LogIndex, _ view: BackupView, options: BackupOptions) -> Duration {
+        let others = view.voters.count { $0 != view.member && view.reachable.contains($0) }
+        if options.everyMember || others == 0 || archivedByOthers >= index { return .zero }
+        return options.changeInterval + Self.patience * (others + 1)
     }
 }
 
@@ -53,6 +63,9 @@ struct ArchiveEnd: Equatable {
     var index: LogIndex
     /// Since this entry there is no gap.
     var runStart: LogIndex
+
+    /// Whether an object of changes ends here.
+    var hasChanges: Bool { index >= runStart }
 
     init(history: UInt32, index: LogIndex) {
         self.history = history
@@ -75,10 +88,27 @@ extension Timeline {
     /// - Parameter log: from the last archived entry on, of a member that has caught up since the archive was listed.
     func isLeft(by log: AppliedLog) -> Bool {
         let indexes = bases.compactMap(\.index) + changes.map(\.indexes.upperBound)
-        if indexes.contains(where: { $0 > log.index || $0 <= log.forkIndex }) { return true }
+        return indexes.contains { $0 > log.index || $0 <= log.forkIndex } || newest.revision > log.revision
+            || endsWithAnotherEntry(than: log) || hasRevision(writtenAgainIn: log)
+    }
+
+    /// Exact, but possible only while the member has that entry in memory.
+    private func endsWithAnotherEntry(than log: AppliedLog) -> Bool {
         guard let last = runs.last?.last, let own = log.entries.first, own.index == last.indexes.upperBound else {
             return false
         }
         return ChangesName.checksum(of: own) != last.checksum
+    }
+
+    /// Whether the newest archived revision existed before the cluster wrote it. Both times come from the replicated table, in
+    /// which a revision's earliest second never rises, so wrong clocks cannot feign a rollback.
+    private func hasRevision(writtenAgainIn log: AppliedLog) -> Bool {
+        let points =
+            bases.compactMap { base in base.revisionTime.map { Point(time: $0, revision: base.revision) } }
+            + changes.map { Point(time: $0.time, revision: $0.revision) }
+        guard let archived = points.max(by: { $0.revision < $1.revision }),
+            let written = log.times.seconds(of: archived.revision)
+        else { return false }
+        return written.lowerBound > archived.time
     }
 }
