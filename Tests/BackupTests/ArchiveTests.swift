@@ -101,18 +101,23 @@ struct ArchiveTests {
             #expect(!isLeft(timeline) { $0 <= 10 ? $0 : $0 + 100 }, "the next leader's clock is ahead")
             #expect(!isLeft(timeline) { $0 <= 10 ? $0 : $0 - 8 }, "the next leader's clock is behind")
         }
+        var uploadedUnchecked = changes(20...30)
+        uploadedUnchecked.time = 130
+        let mountedLate = Timeline(history: 1, bases: [base(10)], changes: [uploadedUnchecked])
+        #expect(isLeft(mountedLate) { $0 < 10 ? $0 : $0 + 100 })
     }
 
     @Test func aMemberThatLacksEntriesWaitsOnlyIfAnotherCanStillArchiveThem() {
-        var turn = ShippingTurn()
-        for archived: [MemberID: LogIndex] in [[2: 30], [:]] {
-            _ = turn.isMine(view(1, archived: archived), applied: 40, options: BackupOptions(), now: .now)
+        func wait(dropped: LogIndex, _ view: BackupView) -> Duration {
+            let log = AppliedLog(
+                entries: [], index: 40, revision: 40, runningHash: 0, times: RevisionTimes(), forkIndex: 0,
+                compactedIndex: dropped)
+            return ShippingTurn.standInTime(after: 30, log, view, options: BackupOptions())
         }
         var alone = view(1)
         alone.reachable = []
-        #expect(turn.standInTime(forEntriesThrough: 31, view(1), options: BackupOptions()) == .seconds(7))
-        #expect(turn.standInTime(forEntriesThrough: 30, view(1), options: BackupOptions()) == .zero)
-        #expect(turn.standInTime(forEntriesThrough: 31, alone, options: BackupOptions()) == .zero)
+        #expect(wait(dropped: 30, view(1)) == .seconds(7))
+        #expect(wait(dropped: 31, view(1)) == .zero && wait(dropped: 30, alone) == .zero)
     }
 
     @Test func theNextMemberStandsInWhileTheFirstArchivesNothing() {

@@ -34,7 +34,7 @@ extension Replica {
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
         // for followers and for the archive of backups.
-        raft.compactLog(through: last.index, keepingFrom: archivedIndex)
+        compactLog(through: last.index)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             hasAppliedInTerm = true
             takeOverLeases(now)

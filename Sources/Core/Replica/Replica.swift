@@ -106,6 +106,8 @@ package final class Replica {
     var backend: BackendSchedule
     /// The last entry that the archive of backups has; nil without an archive. The log keeps it and the later ones if it can.
     var archivedIndex: LogIndex?
+    /// See ``AppliedLog/compactedIndex``.
+    var compactedIndex: LogIndex = 0
     var outgoingSnapshots: OutgoingSnapshots
     var installing: Installation?
     var defragmentation = Defragmentation()

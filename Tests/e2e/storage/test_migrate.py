@@ -404,6 +404,22 @@ def test_a_cluster_does_not_move_into_itself(tmp_path):
         member.stop()
 
 
+def test_a_migration_from_moonraft_is_rejected_before_it_closes_the_new_cluster(tmp_path):
+    """It downloaded the snapshot once a second and never ended."""
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+    old, new = Server(tmp_path / "old").start(), Server(tmp_path / "new").start()
+    try:
+        old.client().put(b"key")
+        for flag in ("--dry-run", "--cut-over"):
+            told = migrate(new.address, old.address, flag, check=False)
+            assert told.returncode != 0 and "names a Moonraft cluster" in told.stderr
+        new.client().put(b"still", b"open")
+    finally:
+        old.stop()
+        new.stop()
+
+
 def test_the_longest_values(tmp_path):
     """No step is longer than the new cluster accepts, whatever the sizes of the records in it."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()

@@ -11,6 +11,8 @@ package struct AppliedLog: Sendable {
     package var times: RevisionTimes
     /// See `HistoryIdentity.forkIndex`.
     package var forkIndex: LogIndex
+    /// The last entry that this process has dropped from its log. If it lacks later ones, the cause is a restart or a snapshot.
+    package var compactedIndex: LogIndex = 0
 
     /// The index of the entry before `entries`.
     package var previousIndex: LogIndex { index - LogIndex(entries.count) }

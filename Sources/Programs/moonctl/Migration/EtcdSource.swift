@@ -40,6 +40,13 @@ final class EtcdSource {
         try await call(.status, Etcdserverpb_StatusRequest())
     }
 
+    /// Why this cluster cannot be migrated; nil for etcd, which has no service for imports.
+    func objection() async -> String? {
+        guard (try? await ImportTarget(client, source: 0).ask()) != nil else { return nil }
+        return "--from names a Moonraft cluster, and a migration would leave its plugins behind. To move that cluster, "
+            + "add new members and remove the old ones, or restore a backup"
+    }
+
     func keyCount() async throws(CallError) -> Int64 {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])

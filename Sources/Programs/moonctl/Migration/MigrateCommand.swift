@@ -97,6 +97,7 @@ struct MigrateCommand: ClientCommand {
 
     private func describe(_ from: Session, _ to: Session) async throws(CommandError) {
         let there: Etcdserverpb_RangeResponse = try await from.call(.range, everything)
+        if let objection = await EtcdSource(from.channel).objection() { throw CommandError(.error, objection) }
         let leases: Etcdserverpb_LeaseLeasesResponse = try await from.call(
             .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
         let users: Etcdserverpb_AuthUserListResponse = try await from.call(

@@ -62,6 +62,7 @@ final class Migration {
         let place = try await source.place()
         goal = place.revision
         if try await isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
+        if let objection = await source.objection() { throw Stop(objection) }
         let target = ImportTarget(to.channel, source: place.cluster)
         guard try await begin(source, target) else { return }
         guard cutOverCount < Self.maxCutOvers else {

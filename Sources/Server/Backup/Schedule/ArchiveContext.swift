@@ -114,7 +114,7 @@ final class ArchiveContext: Sendable {
     }
 
     /// Lists the archive, catches up with the leader, and ends each history that this member's log does not continue. A member
-    /// calls it before each base backup, and when it takes over the changes.
+    /// calls it before each base backup, before it makes room, and when it takes over the changes.
     ///
     /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm.
     func scanForWriting(on workers: StoreWorkers) throws -> BackupPlan? {

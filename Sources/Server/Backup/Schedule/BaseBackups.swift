@@ -61,8 +61,11 @@ final class BaseBackups {
             return min(options.intervalSeconds, Self.checkSeconds)
         }
         let (needsBase, needsRoom) = context.progress.withLock { ($0.needsBase, exchange(&$0.needsRoom, with: false)) }
-        // If only one backup is left, a newer one frees the changes since then.
-        let isAsked = try needsBase || (needsRoom && !makeRoom(for: 2 * databaseBytes, context.scan(on: workers)))
+        var isAsked = needsBase
+        if needsRoom, !needsBase, let checked = try context.scanForWriting(on: workers) {
+            // If only one backup is left, a newer one frees the changes since then.
+            isAsked = try !makeRoom(for: 2 * databaseBytes, checked)
+        }
         if left > 0, !isAsked { return min(left, Self.checkSeconds) }
         if left == 0 || Instant.now >= restedAt { try make(at: now) }
         return 1

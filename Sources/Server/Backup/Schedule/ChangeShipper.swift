@@ -31,8 +31,8 @@ final class ChangeShipper {
             }
         }
     }
-    /// Since when this member has lacked the entries that the archive needs next.
-    private var lackingSince: Instant?
+    /// The last entry that this member has found missing from its log, and since when.
+    private var missing: (index: LogIndex, since: Instant)?
     /// The last objects of this member, without a gap, and their frames. It could not read them back.
     private var small: (names: [ChangesName], frames: [UInt8]) = ([], [])
 
@@ -63,16 +63,17 @@ final class ChangeShipper {
     /// The last step, before the member stops.
     func finish() {
         if end != nil, context.mayWrite {
-            context.warnIfFails("the last changes were not archived before this member stopped", ship)
+            context.warnIfFails("the last changes were not archived before this member stopped") {
+                if try ship() != nil { throw ArchiveError("only other members have the entries before them") }
+            }
         }
         resign()
     }
 
     private func attempt(begunAt now: Instant) {
         do {
-            try ship()
+            due = min(try ship() ?? .distantFuture, now + context.options.changeInterval)
             backoff.reset()
-            due = now + context.options.changeInterval
             context.statistics.withLock { $0.areChangesFailing = false }
         } catch {
             if error is DiskSpace.Missing {
@@ -90,7 +91,6 @@ final class ChangeShipper {
     private func resign() {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
-        lackingSince = nil
         small = ([], [])
         context.statistics.withLock { $0.areChangesFailing = false }
     }
@@ -116,14 +116,19 @@ final class ChangeShipper {
 
     // MARK: Writing
 
-    private func ship() throws {
+    /// - Returns: the time until which this member waits for a stand-in; nil if it does not wait.
+    private func ship() throws -> Instant? {
         // A base backup has begun the next history, or another member has begun one for the same data.
         if let history = end?.history, context.progress.withLock({ $0.hasReplaced(history) }) { resign() }
         if end == nil { end = try findEnd() }
-        guard let archived = end?.index, applied > archived else { return }
+        guard let archived = end?.index, applied > archived else { return nil }
         let log = try calls.appliedLog(from: archived + 1)
-        if log.previousIndex > archived { try passMissingEntries(through: log.previousIndex) }
-        guard let end, end.index >= log.previousIndex else { return }
+        if log.previousIndex > archived, let deadline = try passEntries(missingFrom: log) { return deadline }
+        if let end { try upload(log, after: end) }
+        return nil
+    }
+
+    private func upload(_ log: AppliedLog, after end: ArchiveEnd) throws {
         let entries = log.entries.drop { $0.index <= end.index }
         guard let first = entries.first, let last = entries.last else { return }
         let name = ChangesName(
@@ -135,7 +140,6 @@ final class ChangeShipper {
         if small.frames.count + frames.count > Self.maxSmallBytes { try merge() }
         try write(frames, as: name)
         self.end?.index = last.index
-        lackingSince = nil
         context.statistics.withLock { $0.changeBytes += UInt64(frames.count) }
         if context.progress.withLock({ $0.needsBase }) { wakeBases() }
         if frames.count > Self.maxSmallBytes { return }
@@ -152,19 +156,20 @@ final class ChangeShipper {
         return ArchiveEnd(history: end.history, index: try calls.appliedLog(from: applied).forkIndex)
     }
 
-    /// Moves `end` past entries that this member has dropped, or has received only in a snapshot. Another member may still have
-    /// them, so `end` stays until that member has had the time to stand in.
-    private func passMissingEntries(through index: LogIndex) throws {
-        let now = Instant.now
-        let since = lackingSince ?? now
-        lackingSince = since
+    /// Moves `end` past the entries that this member lacks. After a restart or a snapshot another member may still have them, and
+    /// gets the time to stand in.
+    ///
+    /// - Returns: the end of that time, if `end` has not moved for this reason.
+    private func passEntries(missingFrom log: AppliedLog) throws -> Instant? {
+        let index = log.previousIndex
+        let since = missing.flatMap { $0.index == index ? $0.since : nil } ?? .now
+        missing = (index, since)
         try merge()
         end = try findEnd()
-        guard let end, end.index < index else { return }
+        guard let end, end.index < index else { return nil }
         if end.hasChanges || context.progress.withLock({ $0.base?.history == end.history }) {
-            if now < since + turn.standInTime(forEntriesThrough: index, context.view(), options: context.options) {
-                return
-            }
+            let wait = ShippingTurn.standInTime(after: end.index, log, context.view(), options: context.options)
+            if Instant.now < since + wait { return since + wait }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
                 + "longer has in memory; a base backup will follow the gap"
@@ -172,6 +177,7 @@ final class ChangeShipper {
         }
         self.end = ArchiveEnd(history: end.history, index: index)
         wakeBases()
+        return nil
     }
 
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.

@@ -34,12 +34,9 @@ struct ShippingTurn {
 
     private var lag = LagMeter()
     private var isMine = false
-    /// The last entry that another member has announced. An announcement ends with that member's turn, but its objects stay.
-    private var archivedByOthers: LogIndex = 0
 
     mutating func isMine(_ view: BackupView, applied: LogIndex, options: BackupOptions, now: Instant) -> Bool {
         if options.everyMember { return true }
-        archivedByOthers = view.archived.values.map(\.index).reduce(archivedByOthers, max)
         // Without a leader, the last entries are worth all the more.
         guard let predecessors = view.predecessors else { return isMine }
         let archived = predecessors.compactMap { view.archived[$0]?.index }.max() ?? 0
@@ -48,11 +45,14 @@ struct ShippingTurn {
         return isMine
     }
 
-    /// How long another member may need to stand in for entries that this one lacks. Zero if waiting cannot help.
-    func standInTime(forEntriesThrough index: LogIndex, _ view: BackupView, options: BackupOptions) -> Duration {
+    /// How long another member may need to stand in for the entries after `index`, which `log` lacks. Zero if waiting cannot help:
+    /// what this member has dropped, the others have dropped too.
+    static func standInTime(after index: LogIndex, _ log: AppliedLog, _ view: BackupView, options: BackupOptions)
+        -> Duration
+    {
         let others = view.voters.count { $0 != view.member && view.reachable.contains($0) }
-        if options.everyMember || others == 0 || archivedByOthers >= index { return .zero }
-        return options.changeInterval + Self.patience * (others + 1)
+        if options.everyMember || others == 0 || log.compactedIndex > index { return .zero }
+        return options.changeInterval + patience * (others + 1)
     }
 }
 
@@ -100,15 +100,15 @@ extension Timeline {
         return ChangesName.checksum(of: own) != last.checksum
     }
 
-    /// Whether the newest archived revision existed before the cluster wrote it. Both times come from the replicated table, in
+    /// Whether an archived revision existed before the cluster wrote it. Both times come from the replicated table, in
     /// which a revision's earliest second never rises, so wrong clocks cannot feign a rollback.
     private func hasRevision(writtenAgainIn log: AppliedLog) -> Bool {
         let points =
             bases.compactMap { base in base.revisionTime.map { Point(time: $0, revision: base.revision) } }
             + changes.map { Point(time: $0.time, revision: $0.revision) }
-        guard let archived = points.max(by: { $0.revision < $1.revision }),
-            let written = log.times.seconds(of: archived.revision)
-        else { return false }
-        return written.lowerBound > archived.time
+        // The newest is not enough: if the volume was mounted late, that one is already from after the rollback.
+        return points.contains { point in
+            log.times.seconds(of: point.revision).map { $0.lowerBound > point.time } == true
+        }
     }
 }
