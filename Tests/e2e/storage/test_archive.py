@@ -339,6 +339,37 @@ def test_a_rollback_of_writes_that_only_a_base_backup_has_begins_another_history
     assert "backups of other data" in server.log_text()
 
 
+def test_an_archive_that_is_mounted_late_after_a_rollback_keeps_the_old_history(start, tmp_path):
+    """One upload hid the rollback. Later, the merged changes of the new history replaced those of the old one."""
+    directory = tmp_path / "archive"
+
+    def mount(volume):
+        (tmp_path / volume).mkdir(exist_ok=True)
+        (tmp_path / "link").symlink_to(tmp_path / volume)
+        (tmp_path / "link").replace(directory)
+    mount("volume")
+    server = start(directory)
+    eventually(lambda: backups(directory), 30)
+    server.terminate()
+    shutil.copytree(server.data, tmp_path / "copy")
+    revision = archived_put(server.start(), directory, b"precious")
+    server.terminate()
+    history = backup("list", directory).stdout.splitlines()[1].split()[0]
+
+    shutil.rmtree(server.data)
+    (tmp_path / "copy").rename(server.data)
+    mount("mount point")
+    next_second()
+    server.start()
+    for _ in range(5):
+        archived_put(server, directory, b"other")
+    mount("volume")
+    archived_put(server, directory, b"other")
+    server.terminate()
+    assert archived_keys(revision, directory, "--history", history) == {b"precious": b"1"}
+    assert len(backup("list", directory).stdout.splitlines()[1:]) == 2
+
+
 def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
     """It skipped the entries between the stand-in's last upload and its snapshot, although the stand-in still had them."""
     directory = tmp_path / "archive"

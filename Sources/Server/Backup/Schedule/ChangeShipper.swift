@@ -198,6 +198,8 @@ final class ChangeShipper {
     private func merge() throws {
         let (names, frames) = exchange(&small, with: ([], []))
         guard names.count > 1, let first = names.first, var merged = names.last else { return }
+        // After a rollback, the object would cover the old history's own entries, and a restore would prefer it.
+        if context.progress.withLock({ $0.hasReplaced(first.history) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
         try write(frames, as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
