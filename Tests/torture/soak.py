@@ -40,6 +40,8 @@ name = "owner"
 match = { prefixes = ["/owned/"] }
 """
 LEASE_SECONDS = 2
+#: Plugins are loaded in bursts. Without the pauses, loading takes all the time of a slow machine, and hardly a key is written.
+BURST_SECONDS, PAUSE_SECONDS = 5, 25
 #: A snapshot may have arrived just before a round, and be installed during it.
 RECENT_LOG_BYTES = 4096
 #: A failed round fails the run. But a run of hours still measures the growth, unless so many fail.
@@ -66,6 +68,13 @@ def growth(samples):
     """From the middle third to the last. Medians ignore what is only in use for a moment."""
     third = len(samples) // 3
     return statistics.median(samples[2 * third:]) - statistics.median(samples[third:2 * third])
+
+
+def await_burst():
+    period = BURST_SECONDS + PAUSE_SECONDS
+    position = time.monotonic() % period
+    if position >= BURST_SECONDS:
+        time.sleep(period - position)
 
 
 class TokenUse(grpc.UnaryUnaryClientInterceptor):
@@ -157,12 +166,14 @@ class Mix:
             client.compact(client.revision() - 20)
 
     def reload(self, number):
+        await_burst()
         self.member(number).signal(signal.SIGHUP)
         with urllib.request.urlopen(self.member(number).url + "/metrics", context=self.production.tls) as page:
             page.read()
         time.sleep(0.1)
 
     def activation(self, number):
+        await_burst()
         bindings = BINDINGS.replace('name = "audit-log"', 'name = "audit-log"\nconfig = {{ max_bytes = "1MiB", max_files = 2 }}')
         path = self.production.directory / "soak.toml"
         path.write_text(bindings.replace("max_depth = 1000", "max_depth = %d" % (1000 + number % 2))
