@@ -42,6 +42,7 @@ import Testing
         etcd = try ScriptedServer()
         etcd.on("Range", "header { cluster_id: 5 revision: 6 } count: 2")
         etcd.on("Watch", .init(then: nil))
+        etcd.on("Import", .rejection("unknown service", .unimplemented))
         target.on("Import", "1 0 5", "1 0 5", "6 0 5 2")
         target.on("HashKV", "hash: \(Self.hash([2, 3, 4, 5, 6])) compact_revision: -1")
         try offerSnapshot()

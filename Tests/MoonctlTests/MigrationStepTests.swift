@@ -170,6 +170,7 @@ import Testing
         server.on("UserList", "users: ['a', '\(String(repeating: "b", count: 511))']")
         server.on("RoleList", "roles: ['a', 'b', '\(String(repeating: "c", count: 512))']")
         server.on("MemberList", "members {}")
+        server.on("Import", .rejection("unknown service", .unimplemented))
         console.server.on("Import", "", "", "7 0 5")
         console.server.on("Range", "header { revision: 1 }", "header { revision: 3 }")
         for state in ["empty", "not empty, so it would be rejected", "has data up to revision 7, and waits for more"] {
