@@ -18,7 +18,7 @@ status=0
 # This build is too slow for the two skipped tests. One waits five seconds for a response behind 5,000 requests. The other
 # encodes 1 MiB of YAML in a hook, whose time budget is at most one second.
 swift test --skip-build --sanitize=thread --scratch-path .build-tsan --no-parallel \
-    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip encodedValuesReadBackTheSame \
+    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip encodedTextHasAMaximumSize \
     --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
 

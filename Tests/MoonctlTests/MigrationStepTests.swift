@@ -178,8 +178,8 @@ import Testing
             #expect(
                 outcome
                     == .printed(
-                        "moves:     revision 9, 8 keys with their history", "           1 leases, 2 users, 3 roles",
-                        "stays:     1 members, 0 alarms, tokens of users",
+                        "moves:     revision 9, 8 keys with their history", "           1 lease, 2 users, 3 roles",
+                        "stays:     1 member, 0 alarms, tokens of users",
                         "rejected:  the name \(String(repeating: "c", count: 32))... is longer than 511 bytes",
                         "note:      with authentication, Status and LeaseKeepAlive need a login. Up to 3.5.16, etcd asked for",
                         "           none. RabbitMQ and etcd grpc-proxy need auth.anonymous-status-and-keepalive",

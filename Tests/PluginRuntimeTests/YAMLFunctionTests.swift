@@ -112,6 +112,9 @@ import Testing
             fails('has no YAML form', yaml.encode, { print })
             fails('neither an array nor a map', yaml.encode, { 1, a = 2 })
             """#)
+    }
+
+    @Test func encodedTextHasAMaximumSize() throws {
         let large = "local text = ('a'):rep(600000) yaml.encode{ text, text }"
         #expect(
             try fixture.stop(large, budget: "instructions = 1000000").hasSuffix("the YAML text is larger than 1 MiB"))

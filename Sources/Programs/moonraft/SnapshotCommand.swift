@@ -93,7 +93,11 @@ struct SnapshotRestoreCommand: ParsableCommand {
 
 /// The options of a restore that decide about the revision, and the restore itself.
 struct RevisionOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("Increase the revision by exactly this amount; 0 keeps it.", valueName: "amount"))
+    @Option(
+        help: ArgumentHelp(
+            "Increase the revision by exactly this amount; 0 keeps it.",
+            discussion: "By default, a backup of etcd keeps its revision, and that of Moonraft gets "
+                + "the current time in microseconds.", valueName: "amount"))
     var bumpRevision: UInt64?
 
     @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
@@ -119,12 +123,13 @@ struct RevisionOptions: ParsableArguments {
         restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
         restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
+        let members = options.initialMembers.count == 1 ? "1 member" : "\(options.initialMembers.count) members"
         let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(
             """
             restored \(source) to \(options.dataDirectory)
             member   \(outcome.memberID) \(options.name)
-            cluster  \(outcome.clusterID.hexadecimal), \(options.initialMembers.count) members
+            cluster  \(outcome.clusterID.hexadecimal), \(members)
             revision \(revision), \(outcome.totalKeys) keys
             """)
         if outcome.isRaisedLater {

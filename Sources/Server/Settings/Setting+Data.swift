@@ -117,8 +117,8 @@ extension Setting {
         .integer(
             "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
             """
-            Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is written and \
-            checked, or if the volume is full. Backups of other data, such as those from before a restore, always stay.
+            Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is written, \
+            or if the volume is full. Backups of other data, such as those from before a restore, always stay.
             """),
         .duration(
             "backup.retention", \.backup.retention, in: .zero...(.seconds(315_360_000)),

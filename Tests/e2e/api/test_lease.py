@@ -234,8 +234,10 @@ def test_leases_and_their_keys_survive_kill_and_restart(client, server, prefix):
     client.put(prefix + b"short", b"", lease=short)
     revision = client.revision()
     time.sleep(5)
+    killed = time.monotonic()
     server.kill()
     server.start()
+    downtime = time.monotonic() - killed
     with server.client() as again:
         reply = again.time_to_live(long, keys=True)
         assert 0 < reply.TTL <= 1000 and reply.grantedTTL == 1000
@@ -244,5 +246,5 @@ def test_leases_and_their_keys_survive_kill_and_restart(client, server, prefix):
         assert again.revision() >= revision
         # The short one has not been given its full time again. etcd writes no remaining times for short leases.
         eventually(lambda: again.get(prefix + b"short") is None, timeout=20 if IS_ETCD else 12)
-        assert 10 <= time.monotonic() - granted < (30 if IS_ETCD else 14)
+        assert 10 <= time.monotonic() - granted < (30 if IS_ETCD else 14) + downtime
         assert again.revoke(long) and again.prefix(prefix).count == 0

@@ -5,6 +5,7 @@ A module with the mark `profiles` runs its tests of `server` twice: on a single 
 cluster. Clients show a certificate that names no user, and log in as root.
 """
 
+import shutil
 import ssl
 from pathlib import Path
 from typing import NamedTuple
@@ -158,7 +159,10 @@ class Production:
             switch_on(client)
         path = self.directory / "plugins.toml"
         path.write_text(bindings.format(changes=self.changes.url))
-        packages = sorted(manifest.parent for manifest in self.release.plugins.glob("*/plugin.toml"))
+        # A push runs the tests of each package, which takes most of a minute in a debug build.
+        plugins = shutil.copytree(self.release.plugins, self.directory / "bundled-plugins",
+                                  ignore=shutil.ignore_patterns("*_test.lua"), dirs_exist_ok=True)
+        packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml"))
         self.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
         self.ctl("plugin", "activate")
         return self

@@ -22,7 +22,7 @@ struct DoctorReport: Report {
         let count = diagnosis.findings.count
         let members = diagnosis.members
         let result =
-            count == 0 ? palette.paint("No findings.", .green) : count == 1 ? "1 finding." : "\(count) findings."
+            count == 0 ? palette.paint("No findings.", .green) : counted(count, "finding") + "."
         lines.append("\(result) Members checked: \(members.count(where: \.problem.isEmpty)) of \(members.count).")
         if !diagnosis.session.isEmpty {
             lines.append("Nobody can log in without a quorum, so this report names no keys.")

@@ -34,7 +34,7 @@ extension Moonraftpb_DryRunResponse: Report {
         } else if write.isDelete {
             words.append(
                 GoText.quote(write.key) + (write.rangeEnd.isEmpty ? "" : " to " + GoText.quote(write.rangeEnd)))
-            if !write.hidden { words.append(write.deleted == 1 ? "(1 key)" : "(\(write.deleted) keys)") }
+            if !write.hidden { words.append("(\(counted(write.deleted, "key")))") }
         } else {
             words += [GoText.quote(write.key), TerminalText.cut(GoText.quote(write.value), columns: valueColumns)]
         }

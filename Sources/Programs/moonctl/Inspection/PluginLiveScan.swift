@@ -104,7 +104,7 @@ struct PluginLiveScan: ClientCommand {
         } else {
             if show != 0, found > show { output.line("(\(found - Int(show)) more; --show=0 prints all)") }
             output.line(
-                "\(ScriptReport.count(UInt64(clamping: scanned), "key")): \(ScriptReport.count(UInt64(found), "finding"))"
+                "\(counted(scanned, "key")): \(counted(found, "finding"))"
             )
             if unknown > 0 {
                 output.line("\(unknown) could not be evaluated: their plugins ask for the time of a lease")

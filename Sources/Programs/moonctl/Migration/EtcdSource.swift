@@ -40,9 +40,17 @@ final class EtcdSource {
         try await call(.status, Etcdserverpb_StatusRequest())
     }
 
-    /// Why this cluster cannot be migrated; nil for etcd, which has no service for imports.
-    func objection() async -> String? {
-        guard (try? await ImportTarget(client, source: 0).ask()) != nil else { return nil }
+    /// Why this cluster cannot be migrated to `target`; nil for etcd, which has no service for imports.
+    func objection(to target: EtcdSource) async throws(CallError) -> String? {
+        do throws(CallError) {
+            try await ImportTarget(client, source: 0).ask()
+        } catch {
+            if error.code == .unimplemented { return nil }
+            throw error
+        }
+        if try await status().header.clusterID == target.status().header.clusterID {
+            return "--from and --endpoints name the same cluster"
+        }
         return "--from names a Moonraft cluster, and a migration would leave its plugins behind. To move that cluster, "
             + "add new members and remove the old ones, or restore a backup"
     }

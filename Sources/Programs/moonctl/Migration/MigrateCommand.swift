@@ -97,7 +97,13 @@ struct MigrateCommand: ClientCommand {
 
     private func describe(_ from: Session, _ to: Session) async throws(CommandError) {
         let there: Etcdserverpb_RangeResponse = try await from.call(.range, everything)
-        if let objection = await EtcdSource(from.channel).objection() { throw CommandError(.error, objection) }
+        let objection: String?
+        do throws(CallError) {
+            objection = try await EtcdSource(from.channel).objection(to: EtcdSource(to.channel))
+        } catch {
+            throw CommandError(.error, error.clientText)
+        }
+        if let objection { throw CommandError(.error, objection) }
         let leases: Etcdserverpb_LeaseLeasesResponse = try await from.call(
             .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
         let users: Etcdserverpb_AuthUserListResponse = try await from.call(
@@ -109,9 +115,13 @@ struct MigrateCommand: ClientCommand {
         let alarms: Etcdserverpb_AlarmResponse = try await from.call(.alarm, alarm)
         let members: Etcdserverpb_MemberListResponse = try await from.call(
             .memberList, Etcdserverpb_MemberListRequest())
-        to.line("moves:     revision \(there.header.revision), \(there.count) keys with their history")
-        to.line("           \(leases.leases.count) leases, \(users.users.count) users, \(roles.roles.count) roles")
-        to.line("stays:     \(members.members.count) members, \(alarms.alarms.count) alarms, tokens of users")
+        to.line("moves:     revision \(there.header.revision), \(counted(there.count, "key")) with their history")
+        to.line(
+            "           \(counted(leases.leases.count, "lease")), "
+                + "\(counted(users.users.count, "user")), \(counted(roles.roles.count, "role"))")
+        to.line(
+            "stays:     \(counted(members.members.count, "member")), "
+                + "\(counted(alarms.alarms.count, "alarm")), tokens of users")
         let longest = AuthState.maxNameBytes
         for name in users.users + roles.roles where name.utf8.count > longest {
             to.line("rejected:  the name \(name.prefix(32))... is longer than \(longest) bytes")

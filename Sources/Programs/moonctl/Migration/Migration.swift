@@ -32,6 +32,9 @@ final class Migration {
     /// Each attempt of a cut-over stops the writes of etcd's clients for up to some seconds.
     private static let maxCutOvers = 5
 
+    /// How many snapshots in a row may lack the change of users that etcd has reported. One can come from a member that is behind.
+    private static let maxStaleSnapshots = 5
+
     private let from: Session
     private let to: Session
     private let isCutOverWanted: Bool
@@ -61,8 +64,7 @@ final class Migration {
         let source = EtcdSource(from.channel)
         let place = try await source.place()
         goal = place.revision
-        if try await isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
-        if let objection = await source.objection() { throw Stop(objection) }
+        if let objection = try await source.objection(to: EtcdSource(to.channel)) { throw Stop(objection) }
         let target = ImportTarget(to.channel, source: place.cluster)
         guard try await begin(source, target) else { return }
         guard cutOverCount < Self.maxCutOvers else {
@@ -87,17 +89,6 @@ final class Migration {
             proven = nil
             throw ended
         }
-    }
-
-    /// Clusters with equal addresses and tokens have the same id, so the source must also not be an etcd.
-    private func isSame(_ source: UInt64) async throws -> Bool {
-        guard try await EtcdSource(to.channel).status().header.clusterID == source else { return false }
-        do throws(CallError) {
-            try await ImportTarget(from.channel, source: source).ask()
-        } catch {
-            return error.code != .unimplemented
-        }
-        return true
     }
 
     /// Supersedes earlier runs.
@@ -241,6 +232,7 @@ final class Migration {
     ) async throws {
         var nextLook = ContinuousClock.now
         var leases: [Int64: LeaseTime]?
+        var staleSnapshots = 0
         var compactions = SourceCompactions(at: .now)
         while true {
             try await forward(changes, target, timeout: .milliseconds(50))
@@ -253,7 +245,14 @@ final class Migration {
             guard target.last.main >= revision - revision / 1000 - 100 else { continue }
             let version = try await source.accountsVersion()
             if let version, version != accounts.version {
+                let known = accounts.version
                 accounts = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: bytesPerSecond)).summary().accounts
+                staleSnapshots = accounts.version == known ? staleSnapshots + 1 : 0
+                guard staleSnapshots < Self.maxStaleSnapshots else {
+                    throw Stop(
+                        "the source reports the auth revision \(version.revision), but its snapshots have \(known.revision). "
+                            + "Check that --from names healthy members of etcd and no proxy, and run the command again")
+                }
                 try await send(accounts, target)
                 proven = accounts
                 continue

@@ -28,7 +28,7 @@ enum ScriptReport {
         if let status = members.first(where: { $0.missed > 0 }) {
             let revisions = status.missedRevisions.suffix(5).map(String.init).joined(separator: ", ")
             lines.append(
-                "plugin \(id) has missed the end of keys \(count(status.missed, "time")), last in the revisions \(revisions). "
+                "plugin \(id) has missed the end of keys \(counted(status.missed, "time")), last in the revisions \(revisions). "
                     + "Run the job of the plugin that repairs this.")
         }
         return lines
@@ -39,9 +39,9 @@ enum ScriptReport {
         let first = members[0]
         func sum(_ field: (ScriptStatus) -> UInt64?) -> UInt64 { members.compactMap(field).reduce(0, +) }
         var counts = [
-            count(sum(\.calls), first.kind == "procedure" ? "call" : "step"), count(sum(\.failures), "failure"),
+            counted(sum(\.calls), first.kind == "procedure" ? "call" : "step"), counted(sum(\.failures), "failure"),
         ]
-        if sum(\.rejections) > 0 { counts.append(count(sum(\.rejections), "rejection")) }
+        if sum(\.rejections) > 0 { counts.append(counted(sum(\.rejections), "rejection")) }
         let sentences = [
             first.help, first.lastRun.map { "Last run \($0)\(first.version.map { ", version \($0)" } ?? "")." },
             first.due.map { "Due \($0)." }, first.run?.sentence,
@@ -54,18 +54,16 @@ enum ScriptReport {
     }
 
     private static func conflicts(_ number: UInt64, at key: String?) -> String? {
-        key.map { "\(count(number, "conflict")), one of the last at \(GoText.quote($0))." }
+        key.map { "\(counted(number, "conflict")), one of the last at \(GoText.quote($0))." }
     }
-
-    static func count(_ number: UInt64, _ word: String) -> String { "\(number) \(word)\(number == 1 ? "" : "s")" }
 }
 
 extension JobRunStatus {
     /// `Run 2 is done after 12 steps, and has reported 1 key.`
     var sentence: String {
-        var text = "Run \(number) is \(state.rawValue) after \(ScriptReport.count(steps, "step"))"
+        var text = "Run \(number) is \(state.rawValue) after \(counted(steps, "step"))"
         if let done, let total { text += " and \(done) of \(total) keys" }
-        if reported > 0 { text += ", and has reported \(ScriptReport.count(reported, "key"))" }
+        if reported > 0 { text += ", and has reported \(counted(reported, "key"))" }
         return text + (failure.map { ". It fails: \($0)." } ?? ".")
     }
 }

@@ -17,7 +17,7 @@ enum ShadowReport {
         let counts = Dictionary(members.flatMap { Array($0.plugin.differences?.counts ?? [:]) }, uniquingKeysWith: &+)
         let total = counts.values.reduce(0, &+)
         let hooks = counts.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
-        let summary = total == 0 ? "no differences" : "\(total) difference\(total == 1 ? "" : "s") (\(hooks))"
+        let summary = total == 0 ? "no differences" : "\(counted(total, "difference")) (\(hooks))"
         var lines = TerminalText.wrap("Shadow \(id) of \(original): \(summary)", indent: 0, hanging: 2)
         let requests = members.flatMap { member in
             (member.plugin.differences?.recent ?? []).map { (endpoint: member.endpoint, fields: $0) }

@@ -24,6 +24,7 @@ final class SnapshotWorker: Sendable {
     /// The maximum number of copies at a time. Each needs a thread, and keeps the database from reusing pages.
     static let maxCopies = 4
     private static let chunkBytes = 32 << 10
+    private static let pool = CachedThreadPool(name: "snapshot", nice: OwnedThread.bulkNice)
 
     private let responses = Mailbox<Response>(capacity: 4)
     private let sharedCounters: SharedCounters
@@ -59,11 +60,11 @@ final class SnapshotWorker: Sendable {
     func giveUp() { sharedCounters.endCopy() }
 
     func start(_ backend: Backend) {
-        OwnedThread(name: "snapshot", nice: OwnedThread.bulkNice) { [self] in
+        Self.pool.submit { [self] in
             let status = run(backend)
             sharedCounters.endCopy()
             output(.ended(status))
-        }.detach()
+        }
     }
 
     private func run(_ backend: Backend) -> RPCStatus {

@@ -1,3 +1,4 @@
+import CMoonraftSupport
 import MoonraftBase
 import MoonraftNode
 import MoonraftStorage
@@ -90,6 +91,8 @@ final class BaseBackups {
             try context.store.checkSpace(for: size)
             return try Self.save(backend, as: name, context, job)
         }
+        // The buffers of the copy are not needed before the next backup.
+        moonraft_return_free_memory()
         let took = Instant.now - begun
         restedAt = .now + took * Self.restFactor
         context.statistics.withLock {

@@ -11,6 +11,8 @@ final class ChangeShipper {
     /// Small objects are replaced by one when there are this many, or when they have this size together.
     private static let maxSmallObjects = 300
     private static let maxSmallBytes = 8 << 20
+    /// An upload reports its progress after so many bytes.
+    private static let chunkBytes = 1 << 20
     /// How often a member looks whether it is its turn.
     private static let maxPause = Duration.milliseconds(500)
 
@@ -33,8 +35,9 @@ final class ChangeShipper {
     }
     /// The last entry that this member has found missing from its log, and since when.
     private var missing: (index: LogIndex, since: Instant)?
-    /// The last objects of this member, without a gap, and their frames. It could not read them back.
-    private var small: (names: [ChangesName], frames: [UInt8]) = ([], [])
+    /// The last objects of this member, without a gap, and their frames. It could not read them back. The frames are not
+    /// joined, because a buffer that grows to this size leaves several times as much with the allocator.
+    private var small: [(name: ChangesName, frames: [UInt8])] = []
 
     private var node: Node { context.node }
     private var applied: LogIndex { node.status.appliedIndex.load(ordering: .relaxed) }
@@ -91,7 +94,7 @@ final class ChangeShipper {
     private func resign() {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
-        small = ([], [])
+        small = []
         context.statistics.withLock { $0.areChangesFailing = false }
     }
 
@@ -137,15 +140,14 @@ final class ChangeShipper {
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
             isEncrypted: !context.options.recipients.isEmpty)
         let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
-        if small.frames.count + frames.count > Self.maxSmallBytes { try merge() }
-        try write(frames, as: name)
+        if small.reduce(frames.count, { $0 + $1.frames.count }) > Self.maxSmallBytes { try merge() }
+        try write([frames], as: name)
         self.end?.index = last.index
         context.statistics.withLock { $0.changeBytes += UInt64(frames.count) }
         if context.progress.withLock({ $0.needsBase }) { wakeBases() }
         if frames.count > Self.maxSmallBytes { return }
-        small.names.append(name)
-        small.frames += frames
-        if small.names.count >= Self.maxSmallObjects { try merge() }
+        small.append((name, frames))
+        if small.count >= Self.maxSmallObjects { try merge() }
     }
 
     /// Nil if this member must not write.
@@ -181,14 +183,16 @@ final class ChangeShipper {
     }
 
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
-    private func write(_ frames: [UInt8], as name: ChangesName) throws {
+    private func write(_ parts: [[UInt8]], as name: ChangesName) throws {
         let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
         try workers.run { [context] job in
-            try context.store.checkSpace(for: UInt64(frames.count) + reserve)
+            try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
             try context.store.write(name.text, for: context.options.recipients) { append in
-                for start in stride(from: 0, to: frames.count, by: 1 << 20) {
-                    try job.proceed()
-                    try append(Array(frames[start...].prefix(1 << 20)))
+                for part in parts {
+                    for start in stride(from: 0, to: part.count, by: Self.chunkBytes) {
+                        try job.proceed()
+                        try append(Array(part[start...].prefix(Self.chunkBytes)))
+                    }
                 }
             }
         }
@@ -196,12 +200,13 @@ final class ChangeShipper {
 
     /// Replaces the small objects by one. If that fails, they stay as they are until they expire.
     private func merge() throws {
-        let (names, frames) = exchange(&small, with: ([], []))
+        let objects = exchange(&small, with: [])
+        let names = objects.map(\.name)
         guard names.count > 1, let first = names.first, var merged = names.last else { return }
         // After a rollback, the object would cover the old history's own entries, and a restore would prefer it.
         if context.progress.withLock({ $0.hasReplaced(first.history) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
-        try write(frames, as: merged)
+        try write(objects.map(\.frames), as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
         OwnedThread(name: "backup-io") { [context] in
             context.warnIfFails("merged objects stay in the archive until they expire") {

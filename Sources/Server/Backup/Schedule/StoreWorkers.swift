@@ -30,23 +30,22 @@ final class StoreWorkers: Sendable {
     static let maxThreads = 8
 
     private let timeout: Duration
+    private let pool = CachedThreadPool(name: "backup-io")
     private let threads = Atomic(0)
 
     init(timeout: Duration) { self.timeout = timeout }
 
-    /// Runs `work` on a new thread and waits while it makes progress. One caller at a time.
+    /// Runs `work` on another thread and waits while it makes progress. One caller at a time.
     func run<Value: Sendable>(_ work: @escaping @Sendable (Job) throws -> Value) throws -> Value {
         guard threads.load(ordering: .relaxed) < Self.maxThreads else {
             throw Timeout(description: "\(Self.maxThreads) earlier attempts still hang")
         }
         let job = Job()
-        let results = Mailbox<Result<Value, any Error>>(capacity: 1)
         threads.add(1, ordering: .relaxed)
-        OwnedThread(name: "backup-io") { [self] in
-            let result = Result { try work(job) }
-            threads.subtract(1, ordering: .relaxed)
-            results.post(result)
-        }.detach()
+        let results = pool.submit { [self] in
+            defer { threads.subtract(1, ordering: .relaxed) }
+            return Result { try work(job) }
+        }
         var taken: [Result<Value, any Error>] = []
         while true {
             let progressAt = job.progressAt.load(ordering: .relaxed)

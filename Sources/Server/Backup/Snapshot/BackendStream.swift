@@ -12,6 +12,7 @@ import Synchronization
 /// Copies the backend without its free pages, within the limits of a ``LongRead``.
 enum BackendStream {
     private static let chunkBytes = 1 << 20
+    private static let pool = CachedThreadPool(name: "copy")
 
     /// What the threads share. The descriptors stay open until no thread can use them any more.
     private final class Sockets: Sendable {
@@ -64,7 +65,7 @@ enum BackendStream {
     ) throws(BackendError) -> UInt64 {
         let sockets = try Sockets(for: backend.path)
         let longRead = try backend.beginLongRead(purpose) { sockets.end() }
-        let thread = OwnedThread(name: "copy") {
+        let completion = pool.submit {
             do throws(BackendError) {
                 try backend.copy(toDescriptor: sockets.writing, compacting: true)
             } catch {
@@ -75,7 +76,7 @@ enum BackendStream {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 8)
         defer {
             sockets.end()
-            thread.join()
+            completion.takeOnlyItem()
             buffer.deallocate()
         }
         var offset: UInt64 = 0

@@ -1,0 +1,40 @@
+import Foundation
+import Testing
+
+@testable import MoonraftBackup
+
+@Suite struct CachedThreadPoolTests {
+    /// The directory that exists while the calling thread runs. Unlike a `pthread_t`, the next thread does not reuse it.
+    private static func currentThread() -> String {
+        URL(filePath: "/proc/thread-self").resolvingSymlinksInPath().path()
+    }
+
+    @Test func workOnTheArchiveDoesNotLeaveItsBuffersInTheArenasOfManyThreads() throws {
+        let workers = StoreWorkers(timeout: .seconds(60))
+        let threads = try (0..<100).map { _ in try workers.run { _ in Self.currentThread() } }
+        #expect(Set(threads).count == 1)
+        #expect(threads[0] != Self.currentThread())
+    }
+
+    @Test func aJobThatHangsDelaysNoOtherAndItsSurplusThreadEnds() throws {
+        let pool = CachedThreadPool(name: "test")
+        let directory = DispatchSemaphore(value: 0)
+        let hanging = pool.submit {
+            directory.wait()
+            return Self.currentThread()
+        }
+        let kept = pool.submit(Self.currentThread).takeOnlyItem()
+
+        directory.signal()
+        let surplus = hanging.takeOnlyItem()
+        try waitFor { !FileManager.default.fileExists(atPath: surplus) }
+        #expect(pool.submit(Self.currentThread).takeOnlyItem() == kept)
+    }
+
+    @Test func theIdleThreadEndsWithThePool() throws {
+        let thread = withExtendedLifetime(CachedThreadPool(name: "test")) {
+            $0.submit(Self.currentThread).takeOnlyItem()
+        }
+        try waitFor { !FileManager.default.fileExists(atPath: thread) }
+    }
+}
