@@ -60,7 +60,8 @@ def test_a_clean_start_is_one_line_and_an_idle_node_is_silent(node):
 
 
 def test_three_members_start_and_idle_silently(tmp_path):
-    with Cluster(tmp_path, 3, PATIENT) as cluster:
+    # A new member warns if the others start more than an election timeout after it.
+    with Cluster(tmp_path, 3, [*PATIENT, "--election-timeout", "5000"]) as cluster:
         cluster.start()
         for member in cluster.list():
             told(member, "ready")

@@ -338,7 +338,7 @@ def test_only_etcd_fills_the_cluster(tmp_path):
     with old.client() as client:
         client.put(b"k", b"v")
     told = migrate(new.address, old.address, "--dry-run").stdout
-    assert "revision 2, 1 keys" in told and "new cluster: empty" in told
+    assert "revision 2, 1 key with" in told and "new cluster: empty" in told
     tool = following(new.address, old.address)
     eventually(lambda: is_level(old, new), 20)
     waiting = "moonraft: data is being imported from etcd; clients are served after the cut-over"
