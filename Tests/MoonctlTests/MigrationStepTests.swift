@@ -173,7 +173,11 @@ import Testing
         server.on("Import", .rejection("unknown service", .unimplemented))
         console.server.on("Import", "", "", "7 0 5")
         console.server.on("Range", "header { revision: 1 }", "header { revision: 3 }")
-        for state in ["empty", "not empty, so it would be rejected", "has data up to revision 7, and waits for more"] {
+        let states = [
+            "empty", "has keys or their history, so it would be rejected",
+            "has data up to revision 7, and waits for more",
+        ]
+        for state in states {
             let outcome = try console.run("migrate --dry-run --from \(server.endpoint)")
             #expect(
                 outcome
@@ -185,7 +189,8 @@ import Testing
                         "           none. RabbitMQ and etcd grpc-proxy need auth.anonymous-status-and-keepalive",
                         "new cluster: \(state)"))
         }
-        #expect(console.server.calls().allSatisfy { $0 == "Import ask" || $0.hasPrefix("Range") })
+        let reads = ["Import ask", "Range", "LeaseLeases", "UserList", "RoleList"]
+        #expect(console.server.calls().allSatisfy { call in reads.contains { call.hasPrefix($0) } })
     }
 
     @Test func aRevisionThatIsNoNumberIsUnknown() async throws {

@@ -373,6 +373,23 @@ def test_only_etcd_fills_the_cluster(tmp_path):
         server.stop()
 
 
+@pytest.mark.parametrize("contents, add", [
+    ("keys", lambda client: client.put(b"k")),
+    ("leases", lambda client: client.grant(600)),
+    ("users", lambda client: accounts.add_user(client, "web")),
+    ("roles", lambda client: client.call("Auth.RoleAdd", name="app")),
+])
+def test_a_dry_run_does_not_call_a_cluster_empty_that_the_migration_rejects(tmp_path, contents, add):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    try:
+        add(new.client())
+        assert "new cluster: has " + contents in migrate(new.address, old.address, "--dry-run").stdout
+        assert "into an empty cluster" in migrate(new.address, old.address, "--cut-over", check=False).stderr
+    finally:
+        old.stop()
+        new.stop()
+
+
 def test_scheduled_backups_wait_for_the_cut_over(tmp_path):
     directory = tmp_path / "backups"
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()

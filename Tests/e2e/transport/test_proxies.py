@@ -18,14 +18,18 @@ import clusters
 import gateway
 from certificates import HOSTS, Authority, SecureClient
 from cluster import Cluster
+from etcd_snapshots import etcd, moonraft
 from gateway import b64
 from harness import ETCDCTL_35, ROOT, eventually, free_port, run
+from migration import migrate
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.long]
 
 FILES = {"nginx": "nginx.conf", "haproxy": "haproxy.cfg", "envoy": "envoy.yaml"}
 #: Above the default limit of nginx, and below that of a member.
 LARGE = b"v" * int(1.4 * 2**20)
+#: nginx creates these directories at its start, by default below /var/lib.
+NGINX_DIRECTORIES = "".join("%s_temp_path temporary;" % kind for kind in ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"])
 
 
 def installed(name):
@@ -55,9 +59,7 @@ class Proxy:
         text = re.sub(r"([\d.]+)(:|, port_value: )2379", lambda m: "127.0.0.1%s%d" % (m[2], ports[m[1]]), text)
         text = text.replace("/etc/moonraft-proxy", str(self.authority.folder))
         text = re.sub(r"/run|/var/log/nginx", str(self.directory), text)
-        # nginx creates these directories at its start, by default below /var/lib.
-        kinds = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"]
-        return text.replace("\nhttp {", "\nhttp {" + "".join("%s_temp_path temporary;" % kind for kind in kinds))
+        return text.replace("\nhttp {", "\nhttp {" + NGINX_DIRECTORIES)
 
     def __enter__(self):
         file = self.directory / FILES[self.name]
@@ -181,3 +183,25 @@ def test_new_connections_avoid_a_killed_member(proxy, cluster, whole):
     for _ in range(6):
         assert proxy.accepts()
         gateway.call(proxy, "/v3/kv/put", {"key": b64("ready")})
+
+
+class EtcdServicesOnly(Proxy):
+    """nginx without TLS in front of one server. It answers all other services with HTTP 403."""
+
+    def configuration(self):
+        servers = "server { listen %s http2; location /etcdserverpb. { grpc_pass %s; } location / { return 403; } }" % (
+            self.address, self.cluster.address)
+        return "pid nginx.pid; error_log stderr; events {} http { access_log off; %s %s }" % (NGINX_DIRECTORIES, servers)
+
+
+@pytest.mark.skipif(not installed("nginx"), reason="no nginx; `make test-long` installs it")
+def test_a_migration_reads_etcd_through_a_proxy_that_denies_other_services(tmp_path, authority):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    try:
+        old.client().put(b"key", b"moved")
+        with EtcdServicesOnly("nginx", tmp_path, old, authority) as proxy:
+            migrate(new.address, proxy.address, "--cut-over")
+        assert new.client().get(b"key").value == b"moved"
+    finally:
+        old.stop()
+        new.stop()

@@ -45,7 +45,9 @@ final class EtcdSource {
         do throws(CallError) {
             try await ImportTarget(client, source: 0).ask()
         } catch {
-            if error.code == .unimplemented { return nil }
+            // A proxy may forward only etcd's services. If Moonraft denies a call, it gives a reason.
+            let isDeniedByProxy = error.code == .permissionDenied && error.reason == nil
+            if error.code == .unimplemented || isDeniedByProxy { return nil }
             throw error
         }
         if try await status().header.clusterID == target.status().header.clusterID {

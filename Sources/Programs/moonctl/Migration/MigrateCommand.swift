@@ -139,12 +139,26 @@ struct MigrateCommand: ClientCommand {
             let target = ImportTarget(to.channel, source: 0)
             try await target.ask()
             if target.currentSource != 0 { return "has data up to revision \(target.last.main), and waits for more" }
-            let response: Etcdserverpb_RangeResponse = try await to.channel.call(.range, everything)
-            return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
+            return try await contents(of: to.channel).map { "has \($0), so it would be rejected" } ?? "empty"
         } catch {
             if error.reason == .awaitingMigration { return "empty, and waits for a migration" }
             throw CommandError(.error, error.clientText)
         }
+    }
+
+    /// The first kind of data that keeps a cluster from accepting an import; nil if it is empty.
+    private func contents(of cluster: ClusterChannel) async throws(CallError) -> String? {
+        let keys: Etcdserverpb_RangeResponse = try await cluster.call(.range, everything)
+        if keys.header.revision > 1 { return "keys or their history" }
+        let leases: Etcdserverpb_LeaseLeasesResponse = try await cluster.call(
+            .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
+        if !leases.leases.isEmpty { return "leases" }
+        let users: Etcdserverpb_AuthUserListResponse = try await cluster.call(
+            .userList, Etcdserverpb_AuthUserListRequest())
+        if !users.users.isEmpty { return "users" }
+        let roles: Etcdserverpb_AuthRoleListResponse = try await cluster.call(
+            .roleList, Etcdserverpb_AuthRoleListRequest())
+        return roles.roles.isEmpty ? nil : "roles"
     }
 
     private var everything: Etcdserverpb_RangeRequest {
