@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftNode
 import Testing
 
 @testable import MoonraftBackup

@@ -121,7 +121,7 @@ package struct AuditView {
             return op[name + "_hash"]?.string.map { "hash:" + $0 }
         }
         if let start = key("key") { parts.append(key("range_end").map { "\(start)..\($0)" } ?? start) }
-        if let size = op["value_size"]?.integer { parts.append(size == 1 ? "(1 byte)" : "(\(size) bytes)") }
+        if let size = op["value_size"]?.integer { parts.append("(\(counted(size, "byte")))") }
         return parts.joined(separator: " ")
     }
 

@@ -147,7 +147,7 @@ struct BackupVerifyCommand: ParsableCommand {
             return try reader.verifyAll { print("\($0.text): ok up to \($1)") }
         }
         var result = ""
-        try reader.restore(to: point) { result = "\($0.keyCount) keys at \($0.description)" }
+        try reader.restore(to: point) { result = "\(counted($0.keyCount, "key")) at \($0.description)" }
         print("\(location): ok, \(result)")
     }
 }

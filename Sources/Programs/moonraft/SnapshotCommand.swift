@@ -10,6 +10,7 @@ import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
 import MoonraftTOML
+import MoonraftText
 
 struct SnapshotCommand: CommandGroup {
     static let configuration = CommandConfiguration(
@@ -55,8 +56,8 @@ struct SnapshotVerifyCommand: ParsableCommand {
         }
         let digest = skipHashCheck ? "sha256 not checked" : "sha256 matches"
         print(
-            "\(file): ok, \(digest), \(found.pages) pages, \(found.records) records, \(found.totalKeys) keys, "
-                + "revision \(found.revision)")
+            "\(file): ok, \(digest), \(found.pages) pages, \(counted(found.records, "record")), "
+                + "\(counted(found.totalKeys, "key")), revision \(found.revision)")
     }
 }
 
@@ -123,14 +124,13 @@ struct RevisionOptions: ParsableArguments {
         restore.revisionBump = bump.map(SnapshotRestore.RevisionBump.amount) ?? (markCompacted == true ? .clock : nil)
         restore.quotaBytes = options.machine.quotaBytes
         let outcome = try restore.runShowingProgress()
-        let members = options.initialMembers.count == 1 ? "1 member" : "\(options.initialMembers.count) members"
         let revision = outcome.isCompacted ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(
             """
             restored \(source) to \(options.dataDirectory)
             member   \(outcome.memberID) \(options.name)
-            cluster  \(outcome.clusterID.hexadecimal), \(members)
-            revision \(revision), \(outcome.totalKeys) keys
+            cluster  \(outcome.clusterID.hexadecimal), \(counted(options.initialMembers.count, "member"))
+            revision \(revision), \(counted(outcome.totalKeys, "key"))
             """)
         if outcome.isRaisedLater {
             print("The first leader raises the revision above all that earlier restores have used")

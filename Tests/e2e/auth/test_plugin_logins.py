@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from accounts import BAD_TOKEN, DENIED, bearing, token
+from accounts import BAD_TOKEN, DENIED, HASH_OF_SECRET, bearing, token
 from cluster import Cluster
 from clusters import FLAGS, ctl
 from harness import ROOT, Client, failure
@@ -14,8 +14,6 @@ from plugin_files import Plugins, reload
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
 TOKEN_SECONDS = 4
-#: Of the password "secret".
-HASH = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
 BINDING = """
 [[plugin]]
 name = "auth"
@@ -35,7 +33,7 @@ def plugins(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def cluster(plugins, binary):
-    flags = [*FLAGS, "--auth-token-ttl", str(TOKEN_SECONDS), "--config", str(plugins.bind(BINDING % (HASH, "app")))]
+    flags = [*FLAGS, "--auth-token-ttl", str(TOKEN_SECONDS), "--config", str(plugins.bind(BINDING % (HASH_OF_SECRET, "app")))]
     with Cluster(plugins.folder.parent / "members", 3, flags, token="logins") as made:
         for member in made.list():
             member.client.metadata = GUEST
@@ -82,11 +80,11 @@ def test_a_revocation_does_not_delete_a_key_that_the_plugin_has_not_seen(cluster
 
 
 @pytest.mark.parametrize("hashed, role, outcome", [
-    (HASH, "app", None), (HASH, "other", DENIED), (HASH[:-2] + "AA", "app", BAD_TOKEN)], ids=["same", "role", "password"])
+    (HASH_OF_SECRET, "app", None), (HASH_OF_SECRET, "other", DENIED), (HASH_OF_SECRET[:-2] + "AA", "app", BAD_TOKEN)], ids=["same", "role", "password"])
 def test_after_a_reload_a_login_follows_the_new_configuration(cluster, plugins, hashed, role, outcome):
     member, metadata = cluster.list()[1], login(cluster)
     put(member, metadata)
-    plugins.bind(BINDING % (hashed, role) + 'config.users.bob.bcrypt = "%s"\n' % HASH)
+    plugins.bind(BINDING % (hashed, role) + 'config.users.bob.bcrypt = "%s"\n' % HASH_OF_SECRET)
     reload(member)
     try:
         if outcome:
@@ -94,5 +92,5 @@ def test_after_a_reload_a_login_follows_the_new_configuration(cluster, plugins, 
         else:
             put(member, metadata)
     finally:
-        plugins.bind(BINDING % (HASH, "app"))
+        plugins.bind(BINDING % (HASH_OF_SECRET, "app"))
         reload(member)

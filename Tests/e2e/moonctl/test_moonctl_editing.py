@@ -67,7 +67,7 @@ def test_an_export_brings_back_every_byte(ctl, client):
 
     client.put(b"to/000", b"changed")
     ctl("del", "to/001")
-    assert ctl("import", "--prefix", "to/", "--skip-existing", stdin=exported.stdout).stdout == "Imported 1 keys, skipped 303\n"
+    assert ctl("import", "--prefix", "to/", "--skip-existing", stdin=exported.stdout).stdout == "Imported 1 key, skipped 303\n"
     assert contents(client, b"to/") == {**wanted, b"000": b"changed"}
 
 

@@ -110,7 +110,7 @@ def test_a_point_can_be_written_as_a_snapshot_for_etcd(start, tmp_path):
     file = tmp_path / "etcd.db"
     backup("restore", directory, "--to", revision, "--output", file, "--format", "etcd")
     assert file.read_bytes()[16:20] == bytes.fromhex("edda0ced"), "the magic number of bbolt"
-    assert "1 keys, revision %d" % revision in run([SERVER_BINARY, "snapshot", "verify", file]).stdout
+    assert "1 key, revision %d" % revision in run([SERVER_BINARY, "snapshot", "verify", file]).stdout
 
 
 def test_a_gap_or_a_damaged_object_is_an_error_that_names_the_last_good_point(start, tmp_path):
@@ -467,6 +467,28 @@ def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(st
     inside = backup("verify", location, "--to", begin - 1, variables=bucket.variables, check=False)
     assert "has a gap" in inside.stderr and "--to r%d restores it" % end in inside.stderr
     assert "has a gap" in server.log_text()
+
+
+def test_a_member_that_stops_while_the_bucket_hangs_warns_about_its_last_changes(start, bucket):
+    location, is_back = "s3://backups/stop", threading.Event()
+    server = start(location, env=bucket.variables)
+    client = server.client()
+    await_revision(client.put(b"before").header.revision, location, variables=bucket.variables)
+    bucket.fault = lambda *_: is_back.wait(120) and 503
+    client.put(b"last")
+    assert server.terminate() == 0
+    is_back.set()
+    assert "the last changes may not be archived" in server.log_text()
+
+
+def test_a_member_that_stops_before_it_could_read_the_archive_warns_about_its_last_changes(start, bucket):
+    bucket.fault = lambda *_: 403
+    server = start("s3://backups/denied", env=bucket.variables)
+    server.client().put(b"last")
+    # Base backups repeat a failed attempt much later, so the second failure is that of the changes.
+    eventually(lambda: server.log_text().count("backup failed") > 1, 30)
+    assert server.terminate() == 0
+    assert "the last changes were not archived" in server.log_text()
 
 
 def test_a_gap_during_the_upload_of_the_first_base_backup_is_logged(start, bucket):

@@ -26,6 +26,7 @@ from etcd_snapshots import check_people, etcd, everything, fill, flags_for, hash
 from harness import (NOT_APPLICABLE, ROOT, Client, Server, _etcd_distro, eventually, free_port, moonctl_binary, put_op,
                      range_op, refused)
 from migration import migrate
+from plugin_files import Plugins
 from terminals import Terminal
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -199,6 +200,43 @@ def test_users_move_too(tmp_path):
     assert "has already been imported" in migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
     new.stop()
     old.stop()
+
+
+@pytest.mark.parametrize("flag", ["--dry-run", "--cut-over"])
+def test_a_failed_login_names_the_cluster(tmp_path, flag):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=accounts.FLAGS).start()
+    try:
+        for server in (old, new):
+            accounts.switch_on(server.client())
+        told = migrate(new.address, old.address, flag, "--from-user", "root:wrong", check=False).stderr
+        assert "etcd at %s: etcdserver: authentication failed" % old.address in told
+        told = migrate(new.address, old.address, flag, *ROOT_USER, "--user", "root:wrong", check=False).stderr
+        assert "the new cluster at %s: etcdserver: authentication failed" % new.address in told
+    finally:
+        old.stop()
+        new.stop()
+
+
+def test_the_guides_binding_lets_a_migration_pass_the_auth_plugin(tmp_path):
+    guide = (ROOT / "docs/getting-started/etcd-data.md").read_text()
+    binding = re.search(r"```toml\n(.*?)```", guide, re.DOTALL)[1].replace("HASH", accounts.HASH_OF_SECRET)
+    config = Plugins(tmp_path).bind(binding + 'path = "%s"' % (ROOT / "plugins/auth"))
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=["--config", str(config)]).spawn()
+    try:
+        with accounts.switch_on(old.client()) as root:
+            accounts.add_user(root, "app", (accounts.BOTH, b"key"))
+            root.put(b"key", b"value")
+            expected = everything(root)
+            root.call("Auth.UserChangePassword", name="root", password="secret")
+        migrate(new.address, old.address, "--from-user", "root:secret", "--cut-over")
+        with Client(new.address, accounts.bearing(accounts.token(new.client(), "root", "secret"))) as root:
+            assert everything(root) == expected
+        # Its role allows the key, but the plugin has no rule for it.
+        with accounts.sign_in(new.address, "app") as app, refused(*accounts.DENIED):
+            app.get(b"key")
+    finally:
+        old.stop()
+        new.stop()
 
 
 def test_permissions_that_allow_nothing(tmp_path):
@@ -661,6 +699,17 @@ def secure_etcd(tmp_path, authority):
         member.client = lambda member=member: SecureClient(member.address, authority)
         member.spawn()
     return members
+
+
+def test_an_unknown_authority_of_etcd_is_reported_with_the_flag_for_it(tmp_path):
+    members, new = secure_etcd(tmp_path, Authority(tmp_path / "ca")), moonraft(tmp_path / "new").start()
+    try:
+        # The migration comes first, because it waits until etcd has started.
+        for flag in ("--cut-over", "--dry-run"):
+            assert "--from-cacert" in migrate(new.address, "https://" + members[0].address, flag, check=False).stderr
+    finally:
+        for server in (*members, new):
+            server.kill()
 
 
 def test_as_operators_do_it(tmp_path):

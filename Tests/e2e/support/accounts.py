@@ -20,6 +20,8 @@ OLD_REVISION = ("INVALID_ARGUMENT", "etcdserver: revision of auth store is old")
 REFUSALS = {DENIED, BAD_TOKEN, NO_USER}
 
 READ, WRITE, BOTH = "READ", "WRITE", "READWRITE"
+#: The bcrypt hash of the password "secret", for the users of the `auth` plugin.
+HASH_OF_SECRET = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
 
 
 def password(name):

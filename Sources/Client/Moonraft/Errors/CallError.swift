@@ -25,6 +25,8 @@ package struct CallError: Error, Sendable, CustomStringConvertible {
     /// The binding that has rejected the request.
     private var plugin: String?
     package var requestID: String?
+    /// The endpoint that has sent this status; nil for a failure of the client or of the connection.
+    package var endpoint: Endpoint?
     /// For a missed deadline: the failure of the attempt before, with its endpoint.
     package var cause: String?
     /// Whether credentials that used to work have failed, and are within their grace period.

@@ -237,9 +237,11 @@ package final class Connection: Sendable {
             if let deadline, deadline - .now < .milliseconds(1) { throw CallError.deadlineExceeded(.sent) }
             throw lost(.sent)
         }
-        throw CallError(StatusCode(rawValue: status.code.rawValue) ?? .unknown, status.message) { name in
+        var error = CallError(StatusCode(rawValue: status.code.rawValue) ?? .unknown, status.message) { name in
             trailers[stringValues: name].first { _ in true }.map(percentDecoded)
         }
+        error.endpoint = endpoint
+        throw error
     }
 
     private func lost(_ origin: CallError.Origin) -> CallError {

@@ -2,6 +2,7 @@
 
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftText
 
 extension HookChain {
     /// Runs a procedure, or one step of a timer or a job.
@@ -86,7 +87,7 @@ extension HookChain {
             return nil
         }
         let text =
-            "\(script.function) would make \(Ruling.writes(discarded)), but the plugin is in mode \(plugin.mode.rawValue)"
+            "\(script.function) would make \(counted(discarded, "write")), but the plugin is in mode \(plugin.mode.rawValue)"
         if script.hook != .timer {
             // A client that does not read warnings would believe that the call or the job had taken effect.
             return RPCStatus(.failedPrecondition, plugin: plugin.id, text)

@@ -3,6 +3,8 @@
 // A shadow sees each request as the plugin does, before the plugin changes it. If either must wait for a read index or
 // a lease, both start again afterwards. Side effects are not repeated (HookReplay.swift).
 
+import MoonraftText
+
 extension HookChain {
     /// One version's decision about a request. The wording of a rejection is ignored.
     private struct VersionResult {
@@ -36,7 +38,7 @@ extension HookChain {
         }
 
         /// The readers of a difference may not be allowed to see values.
-        private static func summary(_ value: [UInt8]) -> String { value.count == 1 ? "1 byte" : "\(value.count) bytes" }
+        private static func summary(_ value: [UInt8]) -> String { counted(value.count, "byte") }
     }
 
     /// Runs the shadows of a link, then the link, and compares. Returns nil if the chain continues.

@@ -2,6 +2,7 @@
 // differ.
 
 import MoonraftRPC
+import MoonraftText
 
 /// The result of one call of a request hook, a procedure, a timer or a job.
 enum HookOutcome: Equatable {
@@ -47,7 +48,7 @@ struct Ruling: Equatable {
             verdict = isChanged ? .changed : .allow
             keepsChanges = mode == .enforce
             showsHookWarnings = mode != .audit && mode != .shadow
-            if mode == .warn, addedWrites > 0 { warning = "would add \(Self.writes(addedWrites))" }
+            if mode == .warn, addedWrites > 0 { warning = "would add \(counted(addedWrites, "write"))" }
         case .rejected(let text, let code):
             verdict = isBinding ? .deny : .wouldDeny
             reason = text
@@ -74,8 +75,6 @@ struct Ruling: Equatable {
             summarizesWarning = false
         }
     }
-
-    static func writes(_ count: Int) -> String { count == 1 ? "1 write" : "\(count) writes" }
 
     private mutating func deny(_ hook: PluginHook, _ status: RPCStatus) {
         // An `authz` hook does not reveal its reason.

@@ -4,6 +4,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftText
 
 /// One line of an export. Text stays readable, and other bytes are Base64.
 struct ExportedKey: Codable, Equatable {
@@ -122,7 +123,7 @@ struct ImportCommand: ClientCommand {
             }
             rest = rest.dropFirst(batch.count)
         }
-        session.line("Imported \(pairs.count - skipped) keys" + (skipExisting ? ", skipped \(skipped)" : ""))
+        session.line("Imported \(counted(pairs.count - skipped, "key"))" + (skipExisting ? ", skipped \(skipped)" : ""))
     }
 
     private func read() throws(CommandError) -> [UInt8] {

@@ -1,3 +1,4 @@
+import MoonraftText
 import MoonraftWire
 
 /// The findings of a diagnosis, for people and for programs.

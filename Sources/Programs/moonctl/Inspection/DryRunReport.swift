@@ -1,3 +1,4 @@
+import MoonraftText
 import MoonraftWire
 
 extension Moonraftpb_DryRunResponse: Report {

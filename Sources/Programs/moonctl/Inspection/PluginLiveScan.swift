@@ -4,6 +4,7 @@ import Glibc
 import Moonraft
 import MoonraftKVCodec
 import MoonraftProgress
+import MoonraftText
 import MoonraftWire
 
 /// `plugin scan --live`. ``CommandLineAdapter`` chooses between this command and the scan of a local file.

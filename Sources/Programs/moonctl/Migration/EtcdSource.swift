@@ -57,12 +57,14 @@ final class EtcdSource {
             + "add new members and remove the old ones, or restore a backup"
     }
 
+    static let countOfAllKeys = Etcdserverpb_RangeRequest.with {
+        $0.key = Data([0])
+        $0.rangeEnd = Data([0])
+        $0.countOnly = true
+    }
+
     func keyCount() async throws(CallError) -> Int64 {
-        var request = Etcdserverpb_RangeRequest()
-        request.key = Data([0])
-        request.rangeEnd = Data([0])
-        request.countOnly = true
-        let response: Etcdserverpb_RangeResponse = try await call(.range, request)
+        let response: Etcdserverpb_RangeResponse = try await call(.range, Self.countOfAllKeys)
         return response.count
     }
 

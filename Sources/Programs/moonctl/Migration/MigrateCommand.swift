@@ -1,8 +1,5 @@
 import ArgumentParser
-import FoundationEssentials
 import Moonraft
-import MoonraftStateMachine
-import MoonraftWire
 
 /// `migrate`: migrates a running etcd into an empty Moonraft cluster.
 struct MigrateCommand: ClientCommand {
@@ -18,6 +15,8 @@ struct MigrateCommand: ClientCommand {
     static let isDangerous = true
 
     private static let pause = Duration.seconds(1)
+    private static let tlsHint =
+        "The flags for TLS are --cacert, --cert and --key, and for etcd --from-cacert, --from-cert and --from-key."
 
     @Argument(help: .ignored) var extra: [String] = []
     @Option(name: .customLong("from"), help: "Endpoints of etcd, separated by commas.") var endpoints: [String] = []
@@ -46,7 +45,7 @@ struct MigrateCommand: ClientCommand {
             do {
                 return try await migration.run()
             } catch {
-                guard isTemporary(error) else { throw CommandError(.error, text(error)) }
+                guard isTemporary(error) else { throw failure(error, source: from) }
                 // Once for each reason, because this can take hours.
                 let reason = text(error)
                 if reason != reported { to.warn("Warning: \(reason); trying again") }
@@ -93,79 +92,26 @@ struct MigrateCommand: ClientCommand {
         }
     }
 
-    // MARK: Dry run
+    /// Says which cluster has rejected a call, because both use the same messages.
+    private func failure(_ error: any Error, source: Session, status: ExitStatus = .error) -> CommandError {
+        let call = error as? CallError
+        guard let endpoint = call?.endpoint else {
+            return CommandError(status, text(error), hint: call?.origin == .tls ? Self.tlsHint : nil)
+        }
+        let cluster = source.endpoints.contains(endpoint) ? "etcd" : "the new cluster"
+        return CommandError(status, "\(cluster) at \(endpoint): \(text(error))")
+    }
 
     private func describe(_ from: Session, _ to: Session) async throws(CommandError) {
-        let there: Etcdserverpb_RangeResponse = try await from.call(.range, everything)
-        let objection: String?
-        do throws(CallError) {
-            objection = try await EtcdSource(from.channel).objection(to: EtcdSource(to.channel))
+        do {
+            try await from.channel.token(timeout: from.options.loginTimeout)
         } catch {
-            throw CommandError(.error, error.clientText)
+            throw failure(error, source: from, status: .badConnection)
         }
-        if let objection { throw CommandError(.error, objection) }
-        let leases: Etcdserverpb_LeaseLeasesResponse = try await from.call(
-            .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
-        let users: Etcdserverpb_AuthUserListResponse = try await from.call(
-            .userList, Etcdserverpb_AuthUserListRequest())
-        let roles: Etcdserverpb_AuthRoleListResponse = try await from.call(
-            .roleList, Etcdserverpb_AuthRoleListRequest())
-        var alarm = Etcdserverpb_AlarmRequest()
-        alarm.action = .get
-        let alarms: Etcdserverpb_AlarmResponse = try await from.call(.alarm, alarm)
-        let members: Etcdserverpb_MemberListResponse = try await from.call(
-            .memberList, Etcdserverpb_MemberListRequest())
-        to.line("moves:     revision \(there.header.revision), \(counted(there.count, "key")) with their history")
-        to.line(
-            "           \(counted(leases.leases.count, "lease")), "
-                + "\(counted(users.users.count, "user")), \(counted(roles.roles.count, "role"))")
-        to.line(
-            "stays:     \(counted(members.members.count, "member")), "
-                + "\(counted(alarms.alarms.count, "alarm")), tokens of users")
-        let longest = AuthState.maxNameBytes
-        for name in users.users + roles.roles where name.utf8.count > longest {
-            to.line("rejected:  the name \(name.prefix(32))... is longer than \(longest) bytes")
-        }
-        if !users.users.isEmpty {
-            to.line(
-                "note:      with authentication, Status and LeaseKeepAlive need a login. Up to 3.5.16, etcd asked for")
-            to.line("           none. RabbitMQ and etcd grpc-proxy need auth.anonymous-status-and-keepalive")
-        }
-        to.line("new cluster: \(try await describe(to))")
-    }
-
-    private func describe(_ to: Session) async throws(CommandError) -> String {
-        do throws(CallError) {
-            let target = ImportTarget(to.channel, source: 0)
-            try await target.ask()
-            if target.currentSource != 0 { return "has data up to revision \(target.last.main), and waits for more" }
-            return try await contents(of: to.channel).map { "has \($0), so it would be rejected" } ?? "empty"
+        do {
+            try await MigrationDryRun(source: from.channel, target: to.channel).run(printing: to.line)
         } catch {
-            if error.reason == .awaitingMigration { return "empty, and waits for a migration" }
-            throw CommandError(.error, error.clientText)
+            throw failure(error, source: from)
         }
-    }
-
-    /// The first kind of data that keeps a cluster from accepting an import; nil if it is empty.
-    private func contents(of cluster: ClusterChannel) async throws(CallError) -> String? {
-        let keys: Etcdserverpb_RangeResponse = try await cluster.call(.range, everything)
-        if keys.header.revision > 1 { return "keys or their history" }
-        let leases: Etcdserverpb_LeaseLeasesResponse = try await cluster.call(
-            .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
-        if !leases.leases.isEmpty { return "leases" }
-        let users: Etcdserverpb_AuthUserListResponse = try await cluster.call(
-            .userList, Etcdserverpb_AuthUserListRequest())
-        if !users.users.isEmpty { return "users" }
-        let roles: Etcdserverpb_AuthRoleListResponse = try await cluster.call(
-            .roleList, Etcdserverpb_AuthRoleListRequest())
-        return roles.roles.isEmpty ? nil : "roles"
-    }
-
-    private var everything: Etcdserverpb_RangeRequest {
-        var request = Etcdserverpb_RangeRequest()
-        request.key = Data([0])
-        request.rangeEnd = Data([0])
-        request.countOnly = true
-        return request
     }
 }

@@ -192,7 +192,7 @@ final class Migration {
             if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
             throw Stop(
                 "the new cluster has etcd's users now, and rejects this one (\(error.message)). Name one with role root by "
-                    + "--user or --cert, and run the command again")
+                    + "--user, check that no plugin denies it, and run the command again")
         }
     }
 

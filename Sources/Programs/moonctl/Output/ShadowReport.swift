@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// The part of `plugin status` that shows where shadows differ, on all members together.
 enum ShadowReport {
     /// The JSON output has all that the members keep.

@@ -221,7 +221,7 @@ struct UndoCommand: ClientCommand {
     private func report(_ writer: UndoWriter, of plan: UndoPlan, _ session: Session) {
         list(writer.changed, session) { "! \(Self.name($0)) stays as it is, because it has changed since the preview" }
         list(writer.rejected, session) { "! \(Self.name($0.step)) was rejected: \($0.reason)" }
-        session.line("Undid \(writer.doneCount) of \(plan.steps.count) keys")
+        session.line("Undid \(writer.doneCount) of \(counted(plan.steps.count, "key"))")
     }
 
     private func list<Item>(_ items: [Item], _ session: Session, _ line: (Item) -> String) {

@@ -52,12 +52,17 @@ package final class Archiver: Sendable {
         }.detach()
     }
 
-    /// Archives the last changes, unless the store is slow. Call it while the node still runs.
+    /// Archives the last changes, or logs a warning if the store is slow. Call it while the node still runs.
     package func stop() {
         context.isStopping.store(true, ordering: .relaxed)
         for signals in [baseSignals, changeSignals] { signals.post(()) }
         let deadline = Instant.now + Self.stopTime
-        changeThread.withLock { $0.take() }?.join { Instant.now > deadline }
+        guard let thread = changeThread.withLock({ $0.take() }) else { return }
+        if thread.join(until: { Instant.now > deadline }) || options.changeInterval == .zero { return }
+        let text =
+            "the last changes may not be archived: this member stops after it has waited \(Self.stopTime.wholeSeconds) s for "
+            + context.store.location
+        context.node.report(.note(.warning, text))
     }
 
     /// Waits for the time or a signal. Returns false when the thread must end.

@@ -24,7 +24,9 @@ final class ChangeShipper {
     private var restorable = LagMeter()
     private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
     private var due = Instant.distantPast
-    /// Nil while it is another member's turn.
+    /// The error of the last attempt in this member's turn; nil after a success.
+    private var lastFailure: (any Error)?
+    /// Nil while it is another member's turn, and until this member has read the archive.
     private var end: ArchiveEnd? {
         didSet {
             context.progress.withLock {
@@ -65,9 +67,11 @@ final class ChangeShipper {
 
     /// The last step, before the member stops.
     func finish() {
-        if end != nil, context.mayWrite {
-            context.warnIfFails("the last changes were not archived before this member stopped") {
+        context.warnIfFails("the last changes were not archived before this member stopped") {
+            if end != nil, context.mayWrite {
                 if try ship() != nil { throw ArchiveError("only other members have the entries before them") }
+            } else if let lastFailure {
+                throw lastFailure
             }
         }
         resign()
@@ -77,8 +81,10 @@ final class ChangeShipper {
         do {
             due = min(try ship() ?? .distantFuture, now + context.options.changeInterval)
             backoff.reset()
+            lastFailure = nil
             context.statistics.withLock { $0.areChangesFailing = false }
         } catch {
+            lastFailure = error
             if error is DiskSpace.Missing {
                 context.progress.withLock { $0.needsRoom = true }
                 wakeBases()
@@ -95,6 +101,7 @@ final class ChangeShipper {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
         small = []
+        lastFailure = nil
         context.statistics.withLock { $0.areChangesFailing = false }
     }
 

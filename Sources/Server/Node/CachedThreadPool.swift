@@ -3,7 +3,6 @@
 // (findings/glibc-arenas-keep-buffers-of-ended-threads.sh).
 
 import MoonraftBase
-import MoonraftNode
 import Synchronization
 
 /// Keeps one idle thread for the next job. A job never waits for another one, so the caller must bound their number.
@@ -60,7 +59,7 @@ package final class CachedThreadPool: Sendable {
 
 extension Mailbox {
     /// Waits without a time limit, on a mailbox that gets one item at a time.
-    func takeOnlyItem() -> Item {
+    package func takeOnlyItem() -> Item {
         var items: [Item] = []
         while items.isEmpty { take(into: &items, deadline: .now + .seconds(3600)) }
         precondition(items.count == 1, "a mailbox for one item has \(items.count)")
