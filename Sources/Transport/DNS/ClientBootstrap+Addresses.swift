@@ -3,10 +3,13 @@ import NIOPosix
 
 extension ClientBootstrap {
     /// Connects to the first of a host's addresses that accepts (RFC 8305). The connect timeout covers only this.
+    ///
+    /// The future fails with a ``SocketFailure``.
     package func connect(
         host: String, port: Int, at addresses: [SocketAddress], on loop: any EventLoop
     ) -> EventLoopFuture<any Channel> {
         resolver(KnownAddresses(addresses: addresses, loop: loop)).connect(host: host, port: port)
+            .flatMapErrorThrowing { throw SocketFailure($0) }
     }
 }
 

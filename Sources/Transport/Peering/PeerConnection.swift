@@ -1,6 +1,6 @@
 // One TCP connection between two members, divided into frames. It does not interpret their contents.
 
-import Glibc
+import MoonraftDNS
 import NIOCore
 
 /// Uses a connection. All methods are called on the event loop.
@@ -159,7 +159,7 @@ final class PeerConnection: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        failure = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
+        failure = SocketFailure(error).description
         context.close(promise: nil)
     }
 

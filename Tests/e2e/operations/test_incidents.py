@@ -267,6 +267,12 @@ def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_
 # ------------------------------------------------------------------------------------------------------- other checks
 
 
+def test_the_doctor_says_in_plain_words_why_a_member_is_not_connected(cluster):
+    cluster.start().members[2].kill()
+    text = eventually(lambda: "cannot connect to" in (text := doctor(cluster).stdout) and text, PATIENCE, 0.5)
+    assert "Connection refused" in text and "errno" not in text
+
+
 def test_mistakes_in_the_setup_are_found(tmp_path):
     with Cluster(tmp_path, 2) as cluster:
         first, second = cluster.list()

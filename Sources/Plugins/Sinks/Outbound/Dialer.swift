@@ -1,4 +1,3 @@
-import Glibc
 import MoonraftDNS
 import MoonraftTLS
 import NIOCore
@@ -69,13 +68,6 @@ struct Dialer: Sendable {
 
     /// A human-readable description of the error.
     static func reason(_ error: any Error) -> String {
-        switch error {
-        case let error as IOError: return String(cString: strerror(error.errnoCode))
-        case let error as TLSRejection: return "TLS: \(error.description)"
-        case let all as NIOConnectionError: return all.connectionErrors.first.map { reason($0.error) } ?? "\(all)"
-        case ChannelError.connectTimeout: return "no connection in time"
-        case is ChannelError: return "the connection was closed"
-        default: return "\(error)"
-        }
+        (error as? TLSRejection).map { "TLS: \($0.description)" } ?? SocketFailure(error).description
     }
 }
