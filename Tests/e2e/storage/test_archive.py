@@ -488,7 +488,21 @@ def test_a_member_that_stops_before_it_could_read_the_archive_warns_about_its_la
     # Base backups repeat a failed attempt much later, so the second failure is that of the changes.
     eventually(lambda: server.log_text().count("backup failed") > 1, 30)
     assert server.terminate() == 0
-    assert "the last changes were not archived" in server.log_text()
+    assert "the last changes may not be archived" in server.log_text()
+
+
+def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_archived(tmp_path):
+    with Cluster(tmp_path, 3, ["--backup.folder", str(tmp_path / "archive"), *QUICK]) as cluster:
+        leader = cluster.start().wait_leader()
+        leader.client.put(b"last")
+        written = time.time()
+        eventually(lambda: metric(leader, "moonraft_backup_restorable_timestamp_seconds") > written + 1, 30)
+        for follower in cluster.followers():
+            follower.kill()
+        # It takes over the changes, but cannot check the archive without a quorum.
+        eventually(lambda: "backup failed" in leader.log_text(), 60)
+        assert leader.terminate() == 0
+        assert "the last changes" not in leader.log_text()
 
 
 def test_a_gap_during_the_upload_of_the_first_base_backup_is_logged(start, bucket):

@@ -31,6 +31,8 @@ final class ArchiveContext: Sendable {
         var histories: Set<UInt32> = []
         /// The changes without a gap that this member continues; nil while it archives none.
         var run: ArchiveEnd?
+        /// The last archived entry that any member has announced. It stays when that member stops.
+        var announcedIndex: LogIndex = 0
         /// The index of the newest base backup in the history that the last scan has chosen.
         var base: (history: UInt32, index: LogIndex)?
         /// The archive has lost objects up to this entry, which this member had written.
@@ -158,6 +160,15 @@ final class ArchiveContext: Sendable {
     /// For work that is not repeated.
     func warnIfFails(_ consequence: String, _ work: () throws -> Void) {
         do { try work() } catch { node.report(.note(.warning, "\(consequence): \(error)")) }
+    }
+
+    /// For a stop whose last step has failed. That is harmless if the archive has all entries already.
+    func warnOfUnarchivedChanges(because reason: String) {
+        let archived = progress.withLock { $0.run?.index ?? $0.announcedIndex }
+        guard options.changeInterval > .zero, archived < node.status.appliedIndex.load(ordering: .relaxed) else {
+            return
+        }
+        node.report(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
     }
 
     func reportFailure(_ error: any Error) {

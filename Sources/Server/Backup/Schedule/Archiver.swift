@@ -52,17 +52,15 @@ package final class Archiver: Sendable {
         }.detach()
     }
 
-    /// Archives the last changes, or logs a warning if the store is slow. Call it while the node still runs.
+    /// Archives the last changes, or logs a warning if that fails or is slow. Call it while the node still runs.
     package func stop() {
         context.isStopping.store(true, ordering: .relaxed)
         for signals in [baseSignals, changeSignals] { signals.post(()) }
         let deadline = Instant.now + Self.stopTime
         guard let thread = changeThread.withLock({ $0.take() }) else { return }
-        if thread.join(until: { Instant.now > deadline }) || options.changeInterval == .zero { return }
-        let text =
-            "the last changes may not be archived: this member stops after it has waited \(Self.stopTime.wholeSeconds) s for "
-            + context.store.location
-        context.node.report(.note(.warning, text))
+        if thread.join(until: { Instant.now > deadline }) { return }
+        context.warnOfUnarchivedChanges(
+            because: "it has waited \(Self.stopTime.wholeSeconds) s for \(context.store.location) or for a leader")
     }
 
     /// Waits for the time or a signal. Returns false when the thread must end.

@@ -67,12 +67,14 @@ final class ChangeShipper {
 
     /// The last step, before the member stops.
     func finish() {
-        context.warnIfFails("the last changes were not archived before this member stopped") {
+        do {
             if end != nil, context.mayWrite {
                 if try ship() != nil { throw ArchiveError("only other members have the entries before them") }
             } else if let lastFailure {
                 throw lastFailure
             }
+        } catch {
+            context.warnOfUnarchivedChanges(because: "\(error)")
         }
         resign()
     }
@@ -112,7 +114,10 @@ final class ChangeShipper {
         context.shared.report(archived: own)
         let all =
             [own].compactMap(\.self) + (context.options.everyMember ? [] : context.view().archived.values.map(\.self))
-        if let index = own?.index ?? all.map(\.index).max() { node.noteArchived(index) }
+        if let index = own?.index ?? all.map(\.index).max() {
+            node.noteArchived(index)
+            context.progress.withLock { $0.announcedIndex = index }
+        }
         // A member that does not follow a leader does not know what it lacks.
         guard node.status.hasLeader, node.status.serving == .yes,
             let index = all.filter(\.isRestorable).map(\.index).max()
