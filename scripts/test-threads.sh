@@ -15,10 +15,9 @@ export TSAN_OPTIONS="log_path=$reports/report suppressions=$PWD/Tests/tsan-suppr
 clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/tsan_mutex.c
 export LD_PRELOAD="$PWD/.build-tsan/tsan_mutex.so"
 status=0
-# This build is too slow for the two skipped tests. One waits five seconds for a response behind 5,000 requests. The other
-# encodes 1 MiB of YAML in a hook, whose time budget is at most one second.
+# This build is too slow for the skipped test, which waits five seconds for a response behind 5,000 requests.
 swift test --skip-build --sanitize=thread --scratch-path .build-tsan --no-parallel \
-    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip encodedTextHasAMaximumSize \
+    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce \
     --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
 

@@ -18,7 +18,7 @@ import Testing
 
     private func run(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
         try PluginFixture().check(
-            Self.helpers + " " + script, manifest: "[budget]\ninstructions = 2000000\ntime = \"1s\"",
+            Self.helpers + " " + script, manifest: "[budget]\ninstructions = 2000000",
             sourceLocation: sourceLocation)
     }
 

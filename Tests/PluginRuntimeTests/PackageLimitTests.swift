@@ -186,6 +186,7 @@ import Testing
     }
 
     @Test func aBindingMayAskForTheLargestBudget() {
+        fixture.environment.limits = PluginLimits()
         func prefixes(_ count: Int) -> String { "match.prefixes = \((0..<count).map { "/\($0)" })" }
         let pairs: [(good: String, bad: String)] = [
             ("budget.instructions = 20000000", "budget.instructions = 20000001"),

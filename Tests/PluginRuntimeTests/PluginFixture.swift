@@ -18,7 +18,9 @@ final class PluginFixture {
         // The root stands for a data directory, and sinks create nothing in an empty one.
         try FileManager.default.createDirectory(atPath: root + "/member", withIntermediateDirectories: true)
         environment = PluginEnvironment(configurationDirectory: root, sinkDirectory: root + "/sinks")
-        // A debug build on a busy machine can exceed the usual time. Tests of the time budget set their own.
+        // A debug build can exceed even the largest time budget, on a busy machine or under ThreadSanitizer. Tests of the
+        // time budget set their own.
+        environment.limits.maxNanoseconds *= 60
         environment.limits.defaultNanoseconds = environment.limits.maxNanoseconds
         // For the same reason any hook can be slow, and the warning would take the place of the lines that a test expects.
         environment.limits.slowNanoseconds = .max

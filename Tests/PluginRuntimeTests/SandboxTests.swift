@@ -117,7 +117,7 @@ import Testing
     @Test func theClockEndsWhatInstructionsDoNotShow() throws {
         for (name, script) in Self.slow {
             try expectStop(
-                name, script, enough: "instructions = 20000000\ntime = \"1s\"",
+                name, script, enough: "instructions = 20000000",
                 tiny: "instructions = 20000000\ntime = \"1ms\"", reason: "time: the time budget is spent")
         }
     }
@@ -192,7 +192,7 @@ import Testing
                 local key, n = ('k'):rep(1 << 20), 0
                 while pcall(function() a:op(1):set_key(key) end) do n = n + 1 end
                 a:warn(tostring(n))
-                """, binding: "[plugin.budget]\ninstructions = 20000000\ntime = \"1s\"")
+                """, binding: "[plugin.budget]\ninstructions = 20000000")
         var request = put("/k")
         #expect(loop.mutate(&request, alice).decision == .allow(warnings: ["p: 8"]))
         #expect(request.ops[0].key.count == 1 << 20)
