@@ -123,7 +123,7 @@ say "the tour of the README, by a user without privileges"
 } >"$root/tmp/tour.sh"
 begun=$SECONDS
 inside timeout 120 chroot --userspec=nobody "$root" env HOME=/tmp bash /tmp/tour.sh >"$work/tour.log" 2>&1 || true
-for printed in 'frozen until Monday' 'Undid 1 of 1 keys'; do
+for printed in 'frozen until Monday' 'Undid 1 of 1 key'; do
     grep -q "$printed" "$work/tour.log" || { cat "$work/tour.log"; fail "the tour does not print: $printed"; }
 done
 echo "the commands of the tour: $((SECONDS - begun)) s"
