@@ -102,7 +102,7 @@ lint:
 	scripts/lint.sh
 
 format:
-	swift format --in-place --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift
+	scripts/swift-format.sh format --in-place
 
 # About 50 kinds of work against etcd, with a real client, and the load of a Kubernetes control plane (Benchmarks/README.md).
 bench: build

@@ -4,7 +4,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 status=0
 
-swift format lint --strict --parallel --recursive Sources Tests Examples/Sources Examples/Tests Examples/Package.swift Package.swift || status=1
+scripts/swift-format.sh lint --strict || status=1
 
 # $1: what is wrong, $2: pattern, the rest: where to look.
 forbid() {

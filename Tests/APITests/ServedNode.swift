@@ -39,13 +39,9 @@ final class ServedNode {
         try FileManager.default.createDirectory(
             atPath: directory + "/plugins/test", withIntermediateDirectories: true,
             attributes: [.posixPermissions: 0o700])
-        var options = NodeOptions()
-        options.dataDirectory = directory + "/data"
-        options.initialMembers = [("default", ["http://localhost:2380"])]
-        options.backend.mapBytes = 1 << 30
+        var options = prepareSingleMember(in: directory)
         // Tests make a database large with repeated letters.
         options.backend.compression = false
-        options.wal.segmentBytes = 1 << 20
         options.replica.tickInterval = .milliseconds(10)
         options.replica.backendInterval = .milliseconds(10)
         options.machine.quotaBytes = quotaAtApply
@@ -152,6 +148,18 @@ final class ServedNode {
         let text = (try? String(contentsOfFile: directory + "/sinks/" + file, encoding: .utf8)) ?? ""
         return text.split(separator: "\n").map(String.init)
     }
+}
+
+/// Prepares this process for one more member, and returns the options of that member.
+func prepareSingleMember(in directory: String) -> NodeOptions {
+    // The services of a server live as long as its process, so each stopped member keeps about a dozen files open.
+    RPCServer.raiseDescriptorLimit()
+    var options = NodeOptions()
+    options.dataDirectory = directory + "/data"
+    options.initialMembers = [("default", ["http://localhost:2380"])]
+    options.backend.mapBytes = 1 << 30
+    options.wal.segmentBytes = 1 << 20
+    return options
 }
 
 /// Runs `body` with a served node and stops it.

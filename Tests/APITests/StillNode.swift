@@ -20,11 +20,7 @@ final class StillNode: Serving {
     init(admin: PluginAdministration?, options change: (inout APIOptions) -> Void) throws {
         try FileManager.default.createDirectory(
             atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        var options = NodeOptions()
-        options.dataDirectory = directory + "/data"
-        options.initialMembers = [("default", ["http://localhost:2380"])]
-        options.backend.mapBytes = 1 << 30
-        options.wal.segmentBytes = 1 << 20
+        var options = prepareSingleMember(in: directory)
         options.replica.tickInterval = .milliseconds(2)
         node = try Node(options: options) { fatalError($0) }
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

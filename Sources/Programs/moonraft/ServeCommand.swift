@@ -10,6 +10,7 @@ import MoonraftDNS
 import MoonraftDisk
 import MoonraftLogging
 import MoonraftNode
+import MoonraftRPC
 import MoonraftSettings
 
 struct ServeCommand: ParsableCommand {
@@ -49,7 +50,7 @@ struct ServeCommand: ParsableCommand {
         for note in loaded.notes { logger.info("\(note)") }
         let manager = ServiceManager(environment: ProcessInfo.processInfo.environment, logger: logger)
         signal(SIGPIPE, SIG_IGN)
-        raiseDescriptorLimit()
+        RPCServer.raiseDescriptorLimit()
         let eventLogger = EventLogger { [isNamedEtcd = Moonraft.invokedName == "etcd"] line, member in
             if isNamedEtcd || !line.isInEtcdsWords { logger.log(line, member: MemberID(member)) }
         }
@@ -150,16 +151,6 @@ struct ServeCommand: ParsableCommand {
                 "later-entries": "\(outcome.laterEntries)",
             ])
     }
-}
-
-/// Raises the soft limit of open files to the hard limit. The soft limit is usually 1024, and each client connection
-/// needs one file. Go does the same, so etcd has the same limit.
-private func raiseDescriptorLimit() {
-    let files = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
-    var limit = rlimit()
-    guard getrlimit(files, &limit) == 0, limit.rlim_cur < limit.rlim_max else { return }
-    limit.rlim_cur = limit.rlim_max
-    _ = setrlimit(files, &limit)
 }
 
 /// Free bytes on the file system of `path`. A full disk explains many errors.

@@ -221,6 +221,16 @@ package final class RPCServer: Sendable {
             ProtocolSniffer(loop: loops[index], sessions: services.sessions, http: services.http, client: client))
     }
 
+    /// Raises the soft limit of open files to the hard limit. The soft limit is usually 1024, and each client connection
+    /// needs one file. Go does the same, so etcd has the same limit.
+    package static func raiseDescriptorLimit() {
+        let files = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
+        var limit = rlimit()
+        guard getrlimit(files, &limit) == 0, limit.rlim_cur < limit.rlim_max else { return }
+        limit.rlim_cur = limit.rlim_max
+        _ = setrlimit(files, &limit)
+    }
+
     /// The limit on open files, minus the 150 that etcd reserves for the process itself (embed/etcd.go).
     private static func descriptorLimit() -> Int {
         var limit = rlimit()
