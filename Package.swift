@@ -324,6 +324,8 @@ let package = Package(
             dependencies: ["MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
             path: "Tests/BlockingClient"),
         .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua"),
+        .systemLibrary(name: "CMoonraftSpawn", path: "Tests/CSpawn"),
+        .target(name: "MoonraftShell", dependencies: ["CMoonraftSpawn"], path: "Tests/Shell"),
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
@@ -376,8 +378,8 @@ let package = Package(
             name: "MoonctlTests",
             dependencies: [
                 "Moonraft", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl",
-                argumentParser, nioPosix, protobuf,
+                "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
+                "moonctl", argumentParser, nioPosix, protobuf,
             ],
             path: "Tests/MoonctlTests"),
         .testTarget(
@@ -455,7 +457,9 @@ let package = Package(
             path: "Tests/StorageTests"),
         .testTarget(
             name: "MoonraftTLSTests",
-            dependencies: ["MoonraftBlockingClient", "MoonraftRPC", "MoonraftTLS", nio, nioLocks, nioPosix],
+            dependencies: [
+                "MoonraftBlockingClient", "MoonraftRPC", "MoonraftShell", "MoonraftTLS", nio, nioLocks, nioPosix,
+            ],
             path: "Tests/TLSTests"),
         .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/TextTests"),
         .testTarget(name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/WireTests"),

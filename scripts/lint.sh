@@ -17,6 +17,8 @@ forbid() {
 }
 forbid "unfinished work belongs in an issue" '\b(TODO|FIXME|XXX)\b' Sources Tests plugins
 forbid "a failed cast or call must not stop the node" '\b(try!|as!)' Sources
+forbid "Foundation's Process can crash; use swift-subprocess, or Shell in a synchronous test" \
+    '\b(executableURL|launchPath|Process\.run)\b' '*.swift'
 forbid "targets share by package access" '^ *public ' Sources ':!Sources/Client'
 forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*.sh' '*.md' '*.toml' Makefile
 

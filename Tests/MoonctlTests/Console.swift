@@ -1,5 +1,5 @@
 import Foundation
-import Synchronization
+import MoonraftShell
 import Testing
 
 /// What a user sees of a command.
@@ -18,21 +18,6 @@ final class Console {
     let server: ScriptedServer
     let directory = NSTemporaryDirectory() + "moonctl-\(UUID().uuidString)"
 
-    /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks of
-    /// other tests for a moment.
-    private static let shell: Mutex<(process: Process, input: Pipe)?> = {
-        let process = Process()
-        let input = Pipe()
-        process.executableURL = URL(filePath: "/bin/sh")
-        process.environment = ProcessInfo.processInfo.environment.filter { name, _ in
-            !["MOONCTL_", "ETCDCTL_", "XDG_", "NO_COLOR"].contains(where: name.hasPrefix)
-        }
-        process.standardInput = input
-        process.standardOutput = FileHandle.nullDevice
-        process.standardError = FileHandle.nullDevice
-        return Mutex((try? process.run()).map { (process, input) })
-    }()
-
     init() throws {
         server = try ScriptedServer()
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -49,21 +34,13 @@ final class Console {
         let tests = URL(filePath: try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe"))
         let program = tests.deletingLastPathComponent().appending(path: "moonctl").path
         try write(input, to: ".in")
-        try write("", to: ".code")
-        // The shell of the last command reads its script once more after it has written the code. It must not see this one.
-        try? FileManager.default.removeItem(atPath: "\(directory)/.script")
-        try write(
+        let code = try Shell.run(
             """
             export HOME="$PWD" TMPDIR="$PWD" ETCDCTL_COMMAND_TIMEOUT=50s ETCDCTL_DIAL_TIMEOUT=50s
             \(namesServer ? "export ETCDCTL_ENDPOINTS=\(server.endpoint)" : "")
-            \(variables) timeout -s KILL 60 '\(program)' <.in >.out 2>.err \(line)
-            echo $? >.code
-            """, to: ".script")
-        let command = Data("(cd '\(directory)' && . ./.script) &\n".utf8)
-        try #require(Self.shell.withLock { $0?.input.fileHandleForWriting }).write(contentsOf: command)
-        let deadline = ContinuousClock.now + .seconds(90)
-        while !read(".code").hasSuffix("\n"), ContinuousClock.now < deadline { usleep(2000) }
-        return Outcome(out: read(".out"), err: read(".err"), code: try #require(Int(read(".code").dropLast())))
+            \(variables) timeout -s KILL 60 \(Shell.quoted(program)) <.in >.out 2>.err \(line)
+            """, in: directory)
+        return Outcome(out: read(".out"), err: read(".err"), code: code)
     }
 
     /// Checks both what the user sees of a command and what the server sees.

@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftShell
 import Synchronization
 
 @testable import MoonraftTLS
@@ -91,29 +92,12 @@ final class TestAuthority: Sendable {
         return Identity(certificate: read(directory + "/\(name).pem"), key: read(directory + "/\(name).key"))
     }
 
-    /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks and
-    /// listening sockets of other tests for a moment.
-    private static let shell: Mutex<(process: Process, input: Pipe, output: Pipe)> = {
-        let process = Process()
-        let input = Pipe()
-        let output = Pipe()
-        process.executableURL = URL(filePath: "/bin/sh")
-        process.standardInput = input
-        process.standardOutput = output
-        process.standardError = FileHandle.nullDevice
-        do { try process.run() } catch { fatalError("/bin/sh: \(error)") }
-        return Mutex((process, input, output))
-    }()
-
     static func openssl(_ directory: String, _ arguments: String...) { openssl(directory, arguments) }
 
     private static func openssl(_ directory: String, _ arguments: [String]) {
-        let command = "cd '\(directory)' && openssl " + arguments.map { "'\($0)'" }.joined(separator: " ")
-        let code = shell.withLock {
-            $0.input.fileHandleForWriting.write(Data("\(command) </dev/null >/dev/null; echo $?\n".utf8))
-            return String(decoding: $0.output.fileHandleForReading.availableData, as: UTF8.self)
-        }
-        precondition(code == "0\n", "\(command) ended with \(code)")
+        let command = "openssl " + arguments.map(Shell.quoted).joined(separator: " ")
+        let result = Result { try Shell.run(command, in: directory) }
+        guard case .success(0) = result else { fatalError("\(command): \(result)") }
     }
 
     static func write(_ text: String, to path: String) {
