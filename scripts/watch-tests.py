@@ -8,6 +8,7 @@ limit holds for every test.
     scripts/watch-tests.py COMMAND...
 
 TEST_SILENCE_SECONDS changes the limit. If TEST_FAILURES names a file, the lines that report failures are added to it.
+If a command fails without such a line, its last lines are added.
 """
 import os
 import re
@@ -19,14 +20,19 @@ import sys
 MAX_SILENCE_SECONDS = float(os.environ.get("TEST_SILENCE_SECONDS", 600))
 SWIFT_EVENT = re.compile(r"Test (?!run |case )(.+?) (started\.$|(?:with \d+ test cases? )?(?:passed|failed) after)")
 
-FAILURE = re.compile(r"recorded an issue|Fatal error|Precondition failed|^error: |^FAILED |^ERROR |still running: ")
+MAX_TAIL_LINES = 5
+# After a crash, the last line of the tests is incomplete, so SwiftPM's message does not begin a line.
+FAILURE = re.compile(r"recorded an issue|Fatal error|Precondition failed|Program crashed|unexpected signal|^error: |^FAILED |^ERROR |still running: ")
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 
-def note_failures(text):
+def note_failures(text, status):
     if path := os.environ.get("TEST_FAILURES"):
+        lines = COLOUR.sub("", text).splitlines()
+        failures = [line for line in lines if FAILURE.search(line)]
+        tail = ["%s ended with %d after these lines:" % (sys.argv[1], status), *lines[-MAX_TAIL_LINES:]]
         with open(path, "a") as file:
-            file.writelines(line[:400] + "\n" for line in COLOUR.sub("", text).splitlines() if FAILURE.search(line))
+            file.writelines(line[:400] + "\n" for line in failures or tail)
 
 
 def unfinished(output):
@@ -70,7 +76,7 @@ def main():
     output = bytearray()
     status = run(output)
     if status != 0:
-        note_failures(output.decode(errors="replace"))
+        note_failures(output.decode(errors="replace"), status)
     return status
 
 
