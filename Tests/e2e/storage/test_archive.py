@@ -491,6 +491,31 @@ def test_a_member_that_stops_before_it_could_read_the_archive_warns_about_its_la
     assert "the last changes may not be archived" in server.log_text()
 
 
+def test_a_member_that_could_never_read_the_archive_makes_a_last_attempt_when_it_stops(start, bucket):
+    location = "s3://backups/last-attempt"
+    bucket.fault = lambda *_: 403
+    server = start(location, env=bucket.variables)
+    server.client().put(b"last")
+    eventually(lambda: server.log_text().count("backup failed") > 1, 30)
+    # The reason in the warning shows whether the member has asked again.
+    bucket.fault = lambda *_: 401
+    assert server.terminate() == 0
+    [warning] = [line for line in server.log_text().splitlines() if "the last changes" in line]
+    assert "401" in warning or "it has waited" in warning
+
+
+def test_a_member_that_stops_during_a_corrupt_alarm_warns_about_its_last_changes(start, tmp_path):
+    server = start(tmp_path / "archive")
+    client = server.client()
+    header = client.put(b"before").header
+    await_revision(header.revision, tmp_path / "archive")
+    # An attempt that had begun before the first alarm may archive that one.
+    for member in (1, 2):
+        client.call("Maintenance.Alarm", action=1, memberID=member, alarm=2)
+    assert server.terminate() == 0
+    assert "the last changes may not be archived" in server.log_text()
+
+
 def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_archived(tmp_path):
     with Cluster(tmp_path, 3, ["--backup.folder", str(tmp_path / "archive"), *QUICK]) as cluster:
         leader = cluster.start().wait_leader()

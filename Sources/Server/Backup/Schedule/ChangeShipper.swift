@@ -24,8 +24,6 @@ final class ChangeShipper {
     private var restorable = LagMeter()
     private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
     private var due = Instant.distantPast
-    /// The error of the last attempt in this member's turn; nil after a success.
-    private var lastFailure: (any Error)?
     /// Nil while it is another member's turn, and until this member has read the archive.
     private var end: ArchiveEnd? {
         didSet {
@@ -67,12 +65,13 @@ final class ChangeShipper {
 
     /// The last step, before the member stops.
     func finish() {
+        guard turn.wasMine else { return }
         do {
-            if end != nil, context.mayWrite {
-                if try ship() != nil { throw ArchiveError("only other members have the entries before them") }
-            } else if let lastFailure {
-                throw lastFailure
+            if context.mayWrite, try ship() != nil {
+                throw ArchiveError("only other members have the entries before them")
             }
+            // A member that catches up for its first attempt may learn only then of an alarm.
+            guard context.mayWrite else { throw ArchiveError("it does not serve, or the alarm CORRUPT is active") }
         } catch {
             context.warnOfUnarchivedChanges(because: "\(error)")
         }
@@ -83,10 +82,8 @@ final class ChangeShipper {
         do {
             due = min(try ship() ?? .distantFuture, now + context.options.changeInterval)
             backoff.reset()
-            lastFailure = nil
             context.statistics.withLock { $0.areChangesFailing = false }
         } catch {
-            lastFailure = error
             if error is DiskSpace.Missing {
                 context.progress.withLock { $0.needsRoom = true }
                 wakeBases()
@@ -103,7 +100,6 @@ final class ChangeShipper {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
         small = []
-        lastFailure = nil
         context.statistics.withLock { $0.areChangesFailing = false }
     }
 

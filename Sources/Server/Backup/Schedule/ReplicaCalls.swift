@@ -17,6 +17,8 @@ struct ReplicaCalls {
 
     /// Longest time for this member to catch up with the cluster.
     private static let timeout = Duration.seconds(60)
+    private static let behind = ArchiveError(
+        "this member may lack recent writes, because it has not caught up with a leader")
 
     let node: Node
 
@@ -44,7 +46,7 @@ struct ReplicaCalls {
     @discardableResult
     private func ask(_ request: (any ResponseWaiter) -> Bool) throws -> ReplicaResponse {
         let response: ReplicaResponse = try wait { request(Waiter($0)) }
-        if case .rejected(let error) = response { throw Self.behind("\(error)") }
+        if case .rejected = response { throw Self.behind }
         return response
     }
 
@@ -54,11 +56,7 @@ struct ReplicaCalls {
         let deadline = Instant.now + Self.timeout
         var taken: [Value] = []
         while taken.isEmpty, Instant.now < deadline { results.take(into: &taken, deadline: deadline) }
-        guard let value = taken.first else { throw Self.behind("no response within \(Self.timeout.wholeSeconds) s") }
+        guard let value = taken.first else { throw Self.behind }
         return value
-    }
-
-    private static func behind(_ reason: String) -> ArchiveError {
-        ArchiveError("this member may lack recent writes, because it has not caught up with a leader: \(reason)")
     }
 }

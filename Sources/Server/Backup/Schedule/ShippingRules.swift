@@ -33,16 +33,16 @@ struct ShippingTurn {
     private static let patience = Duration.seconds(2)
 
     private var lag = LagMeter()
-    private var isMine = false
+    /// The last result of `isMine`.
+    private(set) var wasMine = false
 
     mutating func isMine(_ view: BackupView, applied: LogIndex, options: BackupOptions, now: Instant) -> Bool {
-        if options.everyMember { return true }
         // Without a leader, the last entries are worth all the more.
-        guard let predecessors = view.predecessors else { return isMine }
+        guard let predecessors = options.everyMember ? [] : view.predecessors else { return wasMine }
         let archived = predecessors.compactMap { view.archived[$0]?.index }.max() ?? 0
         let waited = lag.note(archived, applied: applied, now: now)
-        isMine = predecessors.isEmpty || waited > options.changeInterval + Self.patience * predecessors.count
-        return isMine
+        wasMine = predecessors.isEmpty || waited > options.changeInterval + Self.patience * predecessors.count
+        return wasMine
     }
 
     /// How long another member may need to stand in for the entries after `index`, which `log` lacks. Zero if waiting cannot help:
