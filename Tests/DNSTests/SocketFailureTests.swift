@@ -17,6 +17,11 @@ import Testing
         #expect(text == "Connection refused at 127.0.0.1, Connection refused at 127.0.0.2")
     }
 
+    @Test func onlyAClosedConnectionIsCalledClosed() {
+        #expect(SocketFailure(ChannelError.ioOnClosedChannel).description == "the connection was closed")
+        #expect(SocketFailure(ChannelError.writeMessageTooLarge).description == "\(ChannelError.writeMessageTooLarge)")
+    }
+
     @Test func anAddressIsNotRepeated() async throws {
         #expect(try await failure(host: "127.0.0.1", addresses: ["127.0.0.1"]) == "Connection refused")
     }

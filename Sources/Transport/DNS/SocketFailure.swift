@@ -12,7 +12,9 @@ package struct SocketFailure: Error, CustomStringConvertible {
             case let error as NIOConnectionError where !error.connectionErrors.isEmpty: Self.attempts(of: error)
             case let error as IOError: String(cString: strerror(error.errnoCode))
             case ChannelError.connectTimeout: "no connection in time"
-            case is ChannelError: "the connection was closed"
+            case ChannelError.eof, ChannelError.ioOnClosedChannel, ChannelError.alreadyClosed, ChannelError.inputClosed,
+                ChannelError.outputClosed:
+                "the connection was closed"
             default: "\(error)"
             }
     }
