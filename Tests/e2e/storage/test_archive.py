@@ -500,20 +500,46 @@ def test_a_member_that_could_never_read_the_archive_makes_a_last_attempt_when_it
     # The reason in the warning shows whether the member has asked again.
     bucket.fault = lambda *_: 401
     assert server.terminate() == 0
-    [warning] = [line for line in server.log_text().splitlines() if "the last changes" in line]
-    assert "401" in warning or "it has waited" in warning
+    warning = next(line for line in server.log_text().splitlines() if "the last changes" in line)
+    assert "HTTP status 401" in warning or "it has waited" in warning
 
 
 def test_a_member_that_stops_during_a_corrupt_alarm_warns_about_its_last_changes(start, tmp_path):
-    server = start(tmp_path / "archive")
+    server = start(tmp_path / "archive", "--backup.change-interval", "1m")
+    eventually(lambda: backups(tmp_path / "archive"), 30)
     client = server.client()
-    header = client.put(b"before").header
-    await_revision(header.revision, tmp_path / "archive")
-    # An attempt that had begun before the first alarm may archive that one.
+    client.put(b"last")
+    # The only attempt of this minute may be under way, and archive the first alarm.
     for member in (1, 2):
         client.call("Maintenance.Alarm", action=1, memberID=member, alarm=2)
     assert server.terminate() == 0
     assert "the last changes may not be archived" in server.log_text()
+
+
+def test_a_member_that_awaits_a_migration_has_no_changes_to_warn_about(tmp_path):
+    server = Server(tmp_path, flags=["--backup.folder", str(tmp_path / "archive"), "--backup.every-member",
+                                     "--cluster.await-migration"]).spawn()
+    eventually(lambda: "serves no clients until" in server.log_text(), 30)
+    assert server.terminate() == 0
+    assert "the last changes" not in server.log_text()
+
+
+def test_a_new_history_without_a_base_backup_is_noticed_by_the_stop_and_by_a_restore(start, bucket):
+    location, variables = "s3://backups/no-base", bucket.variables
+    server = start(location, env=variables)
+    await_revision(server.client().put(b"old").header.revision, location, variables=variables)
+    server.terminate()
+    history = backup("list", location, variables=variables).stdout.splitlines()[1].split()[0]
+
+    shutil.rmtree(server.data)
+    bucket.fault = lambda method, path: 403 if method == "PUT" and "moonraft-" in path else None
+    client = server.start().client()
+    eventually(lambda: client.put(b"new") and "follow a gap" in backup("list", location, variables=variables).stderr, 30)
+    mark = len(server.log_text())
+    assert server.terminate() == 0
+    assert "the last changes may not be archived" in server.log_text()[mark:]
+    assert "choose one with --history" in backup("verify", location, variables=variables, check=False).stderr
+    backup("verify", location, "--history", history, variables=variables)
 
 
 def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_archived(tmp_path):

@@ -119,7 +119,8 @@ package struct ArchiveReader {
     private func timeline(holding point: RestorePoint) throws -> Timeline {
         let all = try timelines()
         let fitting = all.filter { timeline in
-            guard let start = timeline.windows.first?.start else { return false }
+            // A history without a base backup may have the newest writes, so another must not take its place unnoticed.
+            guard let start = timeline.windows.first?.start else { return point == .newest }
             return switch point {
             case .newest: true
             case .revision(let revision): (start.revision...timeline.newest.revision).contains(revision)

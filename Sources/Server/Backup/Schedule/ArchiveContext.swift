@@ -162,9 +162,9 @@ final class ArchiveContext: Sendable {
         do { try work() } catch { node.report(.note(.warning, "\(consequence): \(error)")) }
     }
 
-    /// For a stop whose last step has failed. That is harmless if the archive has all entries already.
+    /// For a stop whose last step has failed. That is harmless if all entries can be restored already.
     func warnOfUnarchivedChanges(because reason: String) {
-        let archived = progress.withLock { $0.run?.index ?? $0.announcedIndex }
+        let archived = progress.withLock { $0.needsBase ? 0 : $0.run?.index ?? $0.announcedIndex }
         guard options.changeInterval > .zero, archived < node.status.appliedIndex.load(ordering: .relaxed) else {
             return
         }

@@ -71,11 +71,21 @@ final class ChangeShipper {
                 throw ArchiveError("only other members have the entries before them")
             }
             // A member that catches up for its first attempt may learn only then of an alarm.
-            guard context.mayWrite else { throw ArchiveError("it does not serve, or the alarm CORRUPT is active") }
+            if let obstacle { throw ArchiveError(obstacle) }
         } catch {
             context.warnOfUnarchivedChanges(because: "\(error)")
         }
         resign()
+    }
+
+    /// What keeps the writes of clients from being restorable, although no upload has failed.
+    private var obstacle: String? {
+        let serving = node.status.serving
+        // The cluster has no writes of clients yet, or it continues without this member.
+        if serving.level == .administration || serving == .evicted { return nil }
+        if serving != .yes { return "it does not serve clients (\(serving.name))" }
+        if node.status.hasCorruptAlarm { return "the alarm CORRUPT is active" }
+        return context.progress.withLock { $0.needsBase } ? "they cannot be restored without a new base backup" : nil
     }
 
     private func attempt(begunAt now: Instant) {
