@@ -1,6 +1,8 @@
 """What Helm renders from the chart. These tests need Helm, but no lab."""
 
+import functools
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -38,11 +40,25 @@ def helm(*arguments, values, chart=CHART):
                           capture_output=True, text=True)
 
 
-def render(chart=CHART, **values):
-    """The objects of a release, by kind and name."""
+def documents(text):
+    """The parser in C is many times faster, but not every installation has it."""
+    return [item for item in yaml.load_all(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader)) if item]
+
+
+def render_anew(chart, values):
     result = helm("template", "moonraft", "--namespace=store", values=values, chart=chart)
     assert result.returncode == 0, result.stderr
-    return {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(result.stdout) if item}
+    return {(item["kind"], item["metadata"]["name"]): item for item in documents(result.stdout)}
+
+
+@functools.cache
+def render_once(chart, encoded_values):
+    return render_anew(chart, json.loads(encoded_values))
+
+
+def render(chart=CHART, **values):
+    """The objects of a release, by kind and name. Tests share the result and must not change it."""
+    return render_once(chart, json.dumps(values))
 
 
 def configuration(**values):
@@ -131,7 +147,7 @@ def test_the_default_installation_has_tls_and_users():
                          ids=["defaults", "everything", "restore"])
 def test_each_rendering_is_the_same_and_has_no_secret(values):
     objects = render(**values)
-    assert objects == render(**values) and "Secret" not in {kind for kind, _ in objects}
+    assert objects == render_anew(CHART, values) and "Secret" not in {kind for kind, _ in objects}
 
 
 def test_the_job_creates_the_secrets_that_the_pods_mount_and_may_read_no_others():
@@ -172,7 +188,7 @@ def test_two_aliases_never_get_the_same_name(parent):
     def template(release):
         return subprocess.run(["helm", "template", release, parent], capture_output=True, text=True)
 
-    objects = yaml.safe_load_all(template("one-and-otherstore").stdout)
+    objects = documents(template("one-and-otherstore").stdout)
     assert len({item["metadata"]["name"] for item in objects if item["kind"] == "StatefulSet"}) == 2
     assert "set fullnameOverride" in template("long" * 12).stderr
 
@@ -208,7 +224,7 @@ def test_the_prometheus_rule_has_all_rules():
 
 
 def test_the_chart_has_the_version_of_the_program():
-    output = subprocess.check_output([ROOT / "bin/moonraft", "version"], text=True)
+    output = subprocess.check_output([os.environ.get("MOONRAFT_BIN", ROOT / "bin/moonraft"), "version"], text=True)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == re.match(r"moonraft ([^,]+),", output)[1]
 
