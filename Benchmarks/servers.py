@@ -7,6 +7,7 @@ import shlex
 import shutil
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
@@ -14,6 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from calls import Connection, framed
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "Tests/e2e/support"))
+from member_process import MemberProcess  # noqa: E402
 
 START_SECONDS = 120
 
@@ -24,6 +28,21 @@ def build_go(name, directory):
     subprocess.run(["go", "build", "-o", program, Path(__file__).with_name(name + ".go")], check=True,
                    env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"})
     return program
+
+
+class Member(MemberProcess):
+    """Runs a command line of the user, with the user's working directory, environment and terminal."""
+
+    is_detached = False
+
+    def __init__(self, cluster, port, flags=()):
+        super().__init__(cluster.command[0], cluster.folder / str(port), "m%d" % port, port, port + 1, flags)
+        self.directory.mkdir(exist_ok=True)
+        self.prefix, self.url = cluster.command, cluster.url(port)
+        self.working_directory, self.env = None, os.environ
+
+    def command(self):
+        return self.prefix + super().command()[1:]
 
 
 class Cluster:
@@ -68,13 +87,9 @@ class Cluster:
         return Connection(self.ports[0], self.context and ssl.create_default_context(cafile=self.folder / "certificate"))
 
     def start(self, port, *flags):
-        peer = "http://127.0.0.1:%d" % (port + 1)
-        peers = ",".join("m%d=http://127.0.0.1:%d" % (each, each + 1) for each in self.ports)
-        with open(self.folder / ("%d.log" % port), "a") as log:
-            self.processes[port] = subprocess.Popen(
-                [*self.command, "--name", "m%d" % port, "--data-dir", self.folder / str(port), "--listen-client-urls",
-                 self.url(port), "--advertise-client-urls", self.url(port), "--listen-peer-urls", peer,
-                 "--initial-advertise-peer-urls", peer, "--initial-cluster", peers, *flags], stdout=log, stderr=log)
+        member = Member(self, port, flags)
+        member.initial_members = [Member(self, each) for each in self.ports]
+        self.processes[port] = member.spawn().process
 
     def kill(self, port):
         self.processes[port].kill()
@@ -89,7 +104,7 @@ class Cluster:
                 return self.post("kv/range", port, key="AA==", **options)
             except OSError:
                 time.sleep(0.02)
-        raise SystemExit("the server did not start:\n" + (self.folder / ("%d.log" % port)).read_text()[-2000:])
+        raise SystemExit("the server did not start:\n" + Member(self, port).tail())
 
     def post(self, path, port=None, **body):
         request = urllib.request.Request("%s/v3/%s" % (self.url(port), path), json.dumps(body).encode())

@@ -5,6 +5,8 @@ import re
 import os
 import shutil
 import signal
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -13,8 +15,17 @@ import harness
 from cluster import Cluster
 from production import Production
 
+#: These files begin first, and these directories last.
+SLOW_FILES = {"test_archive.py", "test_console.py", "test_console_daily.py", "test_incidents.py", "test_managed_membership.py",
+              "test_migrate.py", "test_plugin_sets.py", "test_watch.py", "test_wrong_volumes.py"}
+QUICK_DIRECTORIES = {"api", "auth", "gateway"}
+
 
 def pytest_configure(config):
+    # Linux shares CPU time between sessions first (autogroups), and each member has a session. In a common session, all
+    # workers and their commands together would get only as much time as one member.
+    if hasattr(config, "workerinput"):
+        os.setsid()
     # A shell starts background jobs with SIGINT ignored, and programs started here would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # nohup does the same with SIGHUP. Unlike an ignored signal, a handler is not inherited.
@@ -27,13 +38,22 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "long: a slow variation, which only `make test-long` runs")
     config.addinivalue_line("markers", "release_speed: a debug build is too slow for this test")
     config.addinivalue_line("markers", "profiles: the tests of `server` also run on the production profile")
+    config.addinivalue_line("markers", "long_in_production: the run on the production profile has the mark `long`")
     config.addinivalue_line("markers", "single_member(reason): not on the production profile")
+
+
+def pytest_keyboard_interrupt():
+    """Passes Ctrl-C on to the workers, because it does not reach their sessions."""
+    with suppress(OSError):
+        for child in Path("/proc/thread-self/children").read_text().split():
+            os.kill(int(child), signal.SIGINT)
 
 
 def pytest_generate_tests(metafunc):
     has = metafunc.definition.get_closest_marker
     if "server" in metafunc.fixturenames and has("profiles") and not harness.IS_ETCD:
-        profiles = ["single"] if has("single_member") else ["single", "production"]
+        production = pytest.param("production", marks=[pytest.mark.long] if has("long_in_production") else [])
+        profiles = ["single"] if has("single_member") else ["single", production]
         metafunc.parametrize("server", profiles, indirect=True, scope="module")
 
 
@@ -51,6 +71,14 @@ def pytest_collection_modifyitems(items):
                 item.add_marker(pytest.mark.skip(reason=reason))
             else:
                 item.add_marker(pytest.mark.xfail(reason=reason, strict=True))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session):
+    """Orders the files so that all workers end at about the same time. The order within a file stays."""
+    def rank(item):
+        return item.path.name not in SLOW_FILES, item.path.parent.name in QUICK_DIRECTORIES, item.path.name
+    session.items.sort(key=rank)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -71,7 +99,7 @@ _failures = 0
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item, nextitem):
-    """Removes the directories of a module that passed: each node's log takes 64 MiB, which filled a disk over all modules."""
+    """Removes the directories of a module that passed: those of all modules could fill a disk."""
     global _failures
     yield
     if nextitem is not None and nextitem.path == item.path:
@@ -161,7 +189,7 @@ def whole(cluster):
     for member in cluster.list():
         if member.frozen:
             member.wake()
-        if not member.alive:
+        if not member.alive():
             member.spawn()
     cluster.wait_leader()
     harness.eventually(lambda: all(clusters.accepts(m) for m in cluster.list()), 15)

@@ -6,7 +6,6 @@ members directly. The binary is the one harness.py chooses: E2E_TARGET=etcd for 
 
 import atexit
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -20,6 +19,7 @@ import grpc
 import faultfs
 import harness
 from harness import Client, free_port
+from member_process import MemberProcess
 
 HERE = Path(__file__).resolve().parent
 
@@ -29,54 +29,43 @@ HEARTBEAT, ELECTION = 100, 1000
 SETTLE = 30
 
 
-class Member:
-    """One member: ports, directory and flags that stay the same over all its restarts."""
+class Member(MemberProcess):
+    """A member behind the proxy, with a client that lasts over all its restarts."""
 
     def __init__(self, cluster, name):
-        self.cluster, self.name = cluster, name
-        self.directory = cluster.directory / name
+        super().__init__(cluster.binary, cluster.directory / name, name, free_port(), free_port())
         self.directory.mkdir(parents=True)
-        self.data, self.log_path = self.directory / "data", self.directory / "server.log"
-        self.client_port, self.peer_port, self.listen_port = free_port(), free_port(), free_port()
-        self.address = "127.0.0.1:%d" % self.client_port
-        self.url, self.peer_url = "http://" + self.address, "http://127.0.0.1:%d" % self.peer_port
-        self.process, self.frozen, self.client = None, False, Client(self.address)
-        self.state, self.initial = "new", None
+        self.cluster, self.cluster_token = cluster, cluster.token
+        self.listen_port = free_port()
+        self.frozen, self.client = False, Client(self.address)
+        #: The value of --initial-cluster, if it differs from that of the initial members.
+        self.initial = None
         self.disk = faultfs.Control(self.directory / "faultfs") if cluster.faulty_disks else None
-        #: Flags of this member alone.
-        self.flags = []
-        #: Another server than that of the cluster.
-        self.binary = None
 
-    def command(self):
-        return [
-            str(self.binary or self.cluster.binary), "--name", self.name, "--data-dir", str(self.data),
-            "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-            "--listen-peer-urls", "http://127.0.0.1:%d" % self.listen_port,
-            "--initial-advertise-peer-urls", self.peer_url,
-            "--initial-cluster", self.initial or self.cluster.initial_cluster(), "--initial-cluster-state", self.state,
-            "--initial-cluster-token", self.cluster.token,
-            "--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION),
-        ] + self.cluster.flags + self.flags
+    @property
+    def listen_peer_url(self):
+        return "http://127.0.0.1:%d" % self.listen_port
+
+    @property
+    def initial_cluster(self):
+        return self.initial or self.cluster.initial_cluster()
+
+    def extra_flags(self):
+        return ["--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION), *self.cluster.flags]
+
+    def environment(self):
+        return {**harness.small_log(self.command()), **self.env, **(self.disk.environment() if self.disk else {})}
 
     def spawn(self):
         self.frozen = False
         if self.disk:
             self.disk.clear()
             self.disk.forget()
-        inherited = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "MOONRAFT_"))}
-        with open(self.log_path, "ab") as log:
-            log.write(b"--- start at %.3f\n" % time.time())
-            log.flush()
-            self.process = subprocess.Popen(
-                self.command(), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=str(self.directory),
-                env=dict(inherited, **(self.disk.environment() if self.disk else {})), start_new_session=True)
+        with open(self.log_path, "a") as log:
+            log.write("--- start at %.3f\n" % time.time())
+        super().spawn()
         self.cluster.network.command(do="pid", name=self.name, pid=self.process.pid)
         return self
-
-    @property
-    def alive(self):
-        return self.process is not None and self.process.poll() is None
 
     @property
     def crashed(self):
@@ -85,32 +74,15 @@ class Member:
 
     @property
     def serving(self):
-        return self.alive and not self.frozen
-
-    def signal(self, number):
-        if self.alive:
-            harness.send_signal(self.process, number)
-
-    def kill(self):
-        """kill -9, and wait until the process is gone."""
-        self.signal(signal.SIGKILL)
-        self.reap(10)
+        return self.alive() and not self.frozen
 
     def lose_power(self, chance):
         """Kills it, and takes back what it had not synced; returns how many operations that were."""
         self.kill()
         return self.disk.lose_power(self.data, chance)
 
-    def terminate(self, timeout=20):
-        """SIGTERM; returns the exit status."""
-        self.signal(signal.SIGTERM)
-        return self.reap(timeout)
-
     def reap(self, timeout):
-        """Waits for the end of the process; returns the exit status."""
-        if self.process is None:
-            return None
-        status = self.process.wait(timeout)
+        status = super().reap(timeout)
         self.process, self.frozen = None, False
         self.cluster.network.command(do="pid", name=self.name, pid=None)
         return status
@@ -138,9 +110,6 @@ class Member:
         """The member id, as the member itself reports."""
         return harness.eventually(self.status, 10).header.member_id
 
-    def log_text(self):
-        return self.log_path.read_text(errors="replace")
-
     def tail(self, lines=15):
         return "\n".join("    %s| %s" % (self.name, line) for line in self.log_text().splitlines()[-lines:])
 
@@ -150,7 +119,7 @@ class Network:
 
     def __init__(self):
         self.lock = threading.Lock()
-        self.process = subprocess.Popen([sys.executable, str(HERE / "proxy.py")], stdin=subprocess.PIPE,
+        self.process = subprocess.Popen([sys.executable, "-S", str(HERE / "proxy.py")], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, start_new_session=True)
 
     def command(self, **fields):

@@ -103,7 +103,7 @@ def disturb(cluster, chance):
     for victim in victims:
         if victim.frozen:
             victim.wake()
-        if not victim.alive:
+        if not victim.alive():
             victim.spawn()
     cluster.wait_leader(SETTLE)
     return fault

@@ -51,7 +51,7 @@ class Nemesis:
                 member.wake()
             if member.disk:
                 member.disk.clear()
-            if not member.alive:
+            if not member.alive():
                 member.spawn()
 
     def calm(self):
@@ -380,7 +380,7 @@ class Nemesis:
                 time.sleep(0.3)
         del self.cluster.members[victim.name]
         self.run.targets = self.cluster.list()
-        if victim.alive:
+        if victim.alive():
             try:
                 victim.reap(15)
             except Exception:

@@ -257,12 +257,15 @@ class Proxy:
 
 def socket_inode(source_port, port):
     """The inode of the dialling end of a loopback connection, None when it is already gone."""
+    source = ":%04X" % source_port
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         try:
             with open(table) as lines:
                 for line in lines:
+                    if source not in line:
+                        continue
                     fields = line.split()
-                    if fields[1].endswith(":%04X" % source_port) and fields[2].endswith(":%04X" % port):
+                    if fields[1].endswith(source) and fields[2].endswith(":%04X" % port):
                         return fields[9] if fields[9] != "0" else None
         except OSError:
             pass

@@ -15,6 +15,7 @@ import pytest
 import h2raw
 from clusters import ELECTION_SECONDS, accepts, leader_and_followers
 from harness import METHODS, M, Server, eventually, failure, prefix_end, put_op, range_op, refused
+from live_files import lines_in
 from plugin_files import AUDITOR, Plugins
 
 pytestmark = pytest.mark.profiles
@@ -155,6 +156,7 @@ def test_who_waits_with_a_key_that_was_there_gives_it_up(client, name, leases):
         first.result(5)
 
 
+@pytest.mark.long_in_production
 def test_a_queue_of_thousands(client, name, leases):
     """Longer than what an event loop reads by itself."""
     for i in (0, 1):
@@ -273,7 +275,8 @@ def test_events_that_are_lost_cost_no_waiter_its_turn(tmp_path, binary):
     config.write_text("[limits]\nevent-bus-queue = 16\n")
     member = Server(tmp_path, config=config).start()
     with member.client() as client:
-        leases = [client.grant(60).ID for _ in range(150)]
+        leases = [client.grant(600).ID for _ in range(150)]
+        noise = [[put_op(b"noise-%d-%d" % (i, j)) for j in range(50)] for i in range(20)]
         told = []
         stream = client.call("Election.Observe", name=b"n", timeout=60)
         threading.Thread(target=lambda: _collect(stream, told), daemon=True).start()
@@ -285,8 +288,7 @@ def test_events_that_are_lost_cost_no_waiter_its_turn(tmp_path, binary):
         eventually(lambda: len(names(client, b"n")) == 150)
         order = names(client, b"n")
         for lease in order:
-            burst = [client.future("KV.Txn", success=[put_op(b"noise-%d-%d" % (i, j)) for j in range(50)])
-                     for i in range(20)] if order.index(lease) % 5 == 0 else []
+            burst = [client.future("KV.Txn", success=each) for each in noise] if order.index(lease) % 5 == 0 else []
             key = waiting[leases.index(lease)].result(10).key
             client.call("Lock.Unlock", key=key)
             for call in burst:
@@ -490,9 +492,7 @@ def test_audit_hears_how_each_read_of_an_election_ended(tmp_path, binary):
     member = Server(tmp_path, config=plugins.config).start()
 
     def records():
-        files = [path for path in tmp_path.rglob("audit.log*") if path.is_file()]
-        lines = files[0].read_text().splitlines() if files else []
-        found = [json.loads(line) for line in lines]
+        found = map(json.loads, lines_in(tmp_path, "audit.log*"))
         return [(record["rpc"], record["code"]) for record in found if record.get("stage") == "completed"]
 
     with member.client() as client:

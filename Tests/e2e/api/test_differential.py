@@ -25,7 +25,8 @@ METHODS = ["KV.Range", "KV.Put", "KV.DeleteRange", "KV.Txn", "KV.Compact", "Watc
 
 
 @pytest.mark.timeout(60 + STEPS)
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [
+    pytest.param(seed, marks=[] if _CHOSEN or seed == 1 else [pytest.mark.long]) for seed in SEEDS])
 def test_responses_are_etcds(seed, tmp_path):
     rounds = [name for name in differential.ROUNDS if _CHOSEN or seed == 1 or name not in LONG]
     asked = differential.run(seed, tmp_path, STEPS, rounds)

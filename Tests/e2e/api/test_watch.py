@@ -231,6 +231,7 @@ def test_start_in_the_past_present_and_future(client, prefix):
         streams[start].close()
 
 
+@pytest.mark.long_in_production
 def test_history_then_live_events_without_gap_or_duplicate(client, server, prefix):
     """etcd 17247: watchers that join at random moments of a running load all see the same unbroken sequence."""
     start = client.put(prefix, b"0").header.revision
@@ -521,6 +522,7 @@ def test_many_watchers_on_one_stream(client, watch, prefix):
     watch.silent(0.1)
 
 
+@pytest.mark.long_in_production
 def test_stalled_readers_hold_bounded_memory_and_lose_nothing(client, server, prefix):
     """etcd 17529: ten streams stop reading while 16 MB are written past each; memory stays flat, others are served, then all
     that was missed arrives in order."""
@@ -616,6 +618,7 @@ def test_a_watcher_that_catches_up_gets_whole_revisions_in_few_small_responses(c
     assert seen == expected and responses < 30
 
 
+@pytest.mark.long_in_production
 def test_watchers_that_catch_up_on_a_stream_that_is_not_read_miss_nothing(client, prefix):
     keys = [prefix + b"%d" % (number % 50) for number in range(400)]
     revisions = [client.put(key, b"x" * 50_000).header.revision for key in keys]

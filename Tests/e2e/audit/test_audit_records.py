@@ -19,7 +19,7 @@ from cluster import Cluster
 from clusters import FLAGS as CLUSTER_FLAGS
 from harness import (ROOT, SERVER_BINARY, Server, compare, delete_op, eventually, failure, free_port, moonctl_binary, put_op,
                      range_op, run, txn_op)
-from plugin_files import reload
+from plugin_files import reload, without_tests
 from plugin_sets import LIMIT, Shared
 from receivers import Webhook
 
@@ -150,7 +150,7 @@ def test_every_change_of_the_shared_set_names_its_user_set_and_digests(tmp_path,
         def ctl(*arguments, check=True):
             return shared.ctl(*arguments, "--user", "root:secret of root", via=asked, check=check)
 
-        ctl("push", str(ROOT / "plugins/audit-log"))
+        ctl("push", str(without_tests("audit-log", tmp_path)))
         ctl("activate")
         ctl("push", str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 8)))
         for command in ("activate", "rollback", "deactivate"):

@@ -16,7 +16,8 @@ from cluster import Cluster
 from clusters import FLAGS
 from gateway import Stream, ask
 from harness import ROOT, Server, eventually, failure, moonctl_binary, run
-from plugin_files import Plugins, reload
+from live_files import lines_in
+from plugin_files import Plugins, reload, without_tests
 from plugin_sets import Shared
 from receivers import Webhook
 from stalled_disk import COMPILER, fault, library
@@ -56,8 +57,7 @@ def metric(member, name):
 
 
 def records(member):
-    text = "".join(file.read_text() for file in sorted((member.data / "sinks/audit").iterdir()))
-    return [json.loads(line) for line in text.splitlines(keepends=True) if line.endswith("\n")]
+    return [json.loads(line) for line in lines_in(member.data / "sinks/audit")]
 
 
 def recovers(member):
@@ -186,7 +186,7 @@ def test_a_stalled_member_that_missed_an_activation_still_serves_reads(tmp_path,
     monkeypatch.setenv("LD_PRELOAD", str(library))
     with Cluster(tmp_path, 3, [*FLAGS, "--plugins.audit-timeout", "1s"], token="stall") as cluster:
         shared = Shared(cluster.start(), tmp_path / "pushed")
-        shared.ctl("push", ROOT / "plugins/audit-log", shared.bindings(AUDIT % ("closed", WRITES_ONLY)))
+        shared.ctl("push", without_tests("audit-log", tmp_path), shared.bindings(AUDIT % ("closed", WRITES_ONLY)))
         shared.ctl("activate")
         leader, stalled = cluster.wait_leader(), cluster.followers()[0]
         shared.push("second", "admit_validate", "return { admit_validate = function() end }")

@@ -17,6 +17,7 @@ from certificates import Authority, SecureServer
 from cluster import Cluster
 from gateway import Stream, ask
 from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
+from plugin_files import without_tests
 
 pytestmark = pytest.mark.moonraft
 
@@ -44,7 +45,7 @@ def plugin(flags, *arguments, check=True):
 
 def activate_guard(flags, directory):
     (directory / "guard.toml").write_text(GUARD)
-    plugin(flags, "push", ROOT / "plugins/auth", "--bindings", directory / "guard.toml")
+    plugin(flags, "push", without_tests("auth", directory), "--bindings", directory / "guard.toml")
     return plugin(flags, "activate")
 
 

@@ -36,7 +36,7 @@ def root(cluster):
     yield cluster.list()[0].client
     cluster.heal()
     for member in cluster.list():
-        if not member.alive:
+        if not member.alive():
             member.spawn()
     for member in cluster.list():
         sign_in_again(member.client)

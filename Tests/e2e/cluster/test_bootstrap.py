@@ -85,11 +85,7 @@ def test_force_new_cluster_in_a_variable_works_once_for_a_data_directory(tmp_pat
 
 
 def test_a_member_that_tries_to_join_etcd_is_told_to_migrate(tmp_path, binary):
-    class Etcd(Server):
-        def command(self):
-            return [str(Path(ETCDCTL_35).with_name("etcd"))] + super().command()[1:]
-
-    etcd = Etcd(tmp_path).start()
+    etcd = Server(tmp_path, program=Path(ETCDCTL_35).with_name("etcd")).start()
     status, output = run_to_end(add(etcd, tmp_path / "second"), timeout=30)
     etcd.kill()
     assert status == 1 and "moonctl migrate" in output, output
@@ -97,7 +93,7 @@ def test_a_member_that_tries_to_join_etcd_is_told_to_migrate(tmp_path, binary):
 
 def test_a_grown_list_does_not_split_the_cluster_even_with_a_limited_wait(tmp_path):
     first, *new = group = swapping.members(tmp_path, 3)
-    first.cluster = [first]
+    first.initial_members = [first]
     first.start()
     for member in new:
         member.flags = ["--cluster.founding-wait", "3s"]

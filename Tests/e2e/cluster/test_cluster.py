@@ -151,7 +151,7 @@ def test_each_member_can_be_backed_up(cluster, tmp_path):
 def test_without_a_quorum_nothing_is_acknowledged_and_all_say_so(cluster, prefix):
     leader, followers = leader_and_followers(cluster)
     leader.client.put(prefix + b"k", b"v")
-    client = leader.client
+    client, opened = leader.client, time.monotonic()
     with client.watch(metadata=HASLEADER) as watching, client.watch() as patient:
         watching.open(prefix + b"k")
         patient.open(prefix + b"k")
@@ -171,7 +171,8 @@ def test_without_a_quorum_nothing_is_acknowledged_and_all_say_so(cluster, prefix
         with client.watch(metadata=HASLEADER) as refused_stream:
             refused_stream.create(prefix)
             assert refused_stream.ended() == NO_LEADER
-        assert watching.ended(3 * ELECTION_SECONDS + 3)[1] == "etcdserver: no leader"
+        assert watching.ended(3 * ELECTION_SECONDS + 3) == NO_LEADER
+        assert time.monotonic() - opened > 3 * ELECTION_SECONDS
         assert http_status(leader.url + "/health?timeout=1s")[0] == 503
         unhealthy = run([ETCDCTL_35, "--endpoints=" + leader.address, "--command-timeout=1s", "endpoint", "health"],
                         check=False)
@@ -331,6 +332,7 @@ def test_kill_all_and_nothing_is_lost(cluster, prefix):
 
 
 @pytest.mark.etcd_differs("it writes no remaining times for short leases")
+@pytest.mark.long
 def test_a_restarted_leader_does_not_give_leases_their_full_time_again(cluster, prefix):
     """Nobody renews the first lease. A client keeps the second one alive through another member."""
     leader, followers = leader_and_followers(cluster)

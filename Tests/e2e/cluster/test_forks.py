@@ -10,6 +10,7 @@ import pytest
 from accounts import password
 from harness import ROOT, SERVER_BINARY, failure, moonctl_binary, run
 from mistakes import PAGE, Operator, Site, alarms, commands, corrupt, read, says, until, write
+from plugin_files import without_tests
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 BOTH = pytest.mark.parametrize("is_managed", [True, False], ids=["managed", "by hand"])
@@ -22,6 +23,7 @@ def test_the_page_has_the_sections_that_messages_name_and_tests_run_all_its_comm
     assert [heading for heading in headings if commands(heading) and 'commands("%s")' % heading not in tests] == []
 
 
+@pytest.mark.long
 def test_a_member_that_is_restored_beside_its_cluster_admits_nobody(tmp_path):
     site = Site(tmp_path)
     restored, emptied, via = site[:3]
@@ -94,7 +96,7 @@ def add_policy(site):
     bindings = site.directory / "bindings.toml"
     bindings.write_text('[[plugin]]\nname = "key-validation"\nconfig.rules = [{ prefix = "json/", json = true }]\n')
     moonctl = [moonctl_binary(), *site[0].ctl_flags, "--user", "root:" + password("root"), "--command-timeout", "30s", "plugin"]
-    run([*moonctl, "push", ROOT / "plugins/key-validation", "--bindings", bindings], timeout=60)
+    run([*moonctl, "push", without_tests("key-validation", site.directory), "--bindings", bindings], timeout=60)
     run([*moonctl, "activate"], timeout=60)
 
 
@@ -151,7 +153,8 @@ def test_a_forced_member_concedes_although_the_others_have_removed_it_and_no_lon
     assert via.is_ready()
 
 
-@pytest.mark.parametrize("size, is_managed", [(1, True), (3, False), pytest.param(3, True, marks=pytest.mark.long)],
+@pytest.mark.parametrize("size, is_managed", [(1, True), pytest.param(3, False, marks=pytest.mark.long),
+                                              pytest.param(3, True, marks=pytest.mark.long)],
                          ids=["one member", "three by hand", "three managed"])
 def test_a_second_restore_uses_no_revision_of_the_first(tmp_path, size, is_managed):
     site = Site(tmp_path, is_managed)

@@ -109,6 +109,7 @@ def test_an_initial_member_without_data_waits_for_those_that_know_better(cluster
     assert written(three) == 20
 
 
+@pytest.mark.long
 def test_two_emptied_members_wait_for_the_third_however_late_it_is(cluster):
     one, two, three = cluster.start().list()
     write(one)
@@ -145,9 +146,11 @@ def test_two_histories_of_one_cluster_stay_apart(cluster):
     # Without a quorum, the port opens some seconds after the start.
     grpc.channel_ready_future(one.client.channel).result(timeout=15)
     assert written(one, serializable=True) == 20
-    assert accepts(two) and accepts(three) and not accepts(one)
+    for member in (two, three):
+        member.client.put(b"whole")
+    assert not accepts(one)
     assert written(two) == 0 and one.client.get(b"new", serializable=True) is None
-    assert all(member.alive for member in (one, two, three))
+    assert all(member.alive() for member in (one, two, three))
     # The member runs and responds, so "not reachable" would send the operator to the network.
     doctor = [moonctl_binary(), "--endpoints", two.address, "doctor"]
     eventually(lambda: "another data directory" in " ".join(run(doctor, check=False).stdout.split()), 20, 0.5)

@@ -10,6 +10,7 @@ import signal
 import pytest
 
 from harness import SERVER_BINARY, eventually, moonctl_binary, run
+from live_files import lines_in
 from pods import Pods, Writer
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -31,7 +32,7 @@ def has_data(pod):
 
 
 def audited_steps(pod):
-    records = map(json.loads, (pod.data / "sinks/audit/audit.jsonl").read_text().splitlines())
+    records = map(json.loads, lines_in(pod.data / "sinks/audit", "audit.jsonl"))
     return [(record["rpc"], int(record["details"]["member"], 16)) for record in records
             if record.get("details", {}).get("managed")]
 
@@ -62,6 +63,7 @@ def test_a_cluster_grows_and_shrinks_under_writes_and_its_leader_leaves_last(pod
     assert recorded[8:10] == [("member_remove", ids["m4"]), ("member_remove", ids["m5"])]
 
 
+@pytest.mark.long
 def test_a_removed_member_with_an_old_file_does_not_add_itself_again(pods, tmp_path):
     pods[2].config = tmp_path / "old.toml"
     pods.configure(3, file=pods[2].config)
@@ -113,6 +115,7 @@ def test_without_a_quorum_members_wait_and_their_advice_brings_the_data_back(pod
     assert pods.settle(3) == ids, "the setting works once"
 
 
+@pytest.mark.long
 def test_members_that_are_stopped_before_the_size_shrinks_keep_the_quorum_until_they_are_removed(pods):
     wait = 'stop-wait = "2m"'
     pods.form(3, wait)
@@ -130,7 +133,10 @@ def test_members_that_are_stopped_before_the_size_shrinks_keep_the_quorum_until_
     pods.settle(3)
 
 
-@pytest.mark.parametrize("size, order", [(1, (0, 1, 2)), (1, (2, "gone", 1, 0)), (2, (1, "gone", 0, 2)), (3, (2, 1, 0))], ids=str)
+@pytest.mark.parametrize("size, order", [
+    (1, (2, "gone", 1, 0)),
+    *(pytest.param(*each, marks=pytest.mark.long) for each in [(1, (0, 1, 2)), (2, (1, "gone", 0, 2)), (3, (2, 1, 0))]),
+], ids=str)
 def test_a_release_that_stops_all_members_and_brings_back_the_first_ones_keeps_the_data(pods, tmp_path, size, order):
     """As `helm rollback` does. A pod that is terminating never gets the new file."""
     wait = 'stop-wait = "2m"'

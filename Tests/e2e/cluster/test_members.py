@@ -1,8 +1,10 @@
 """Members come and go, and leadership moves, while the cluster serves.
 
 Method: as in test_cluster.py, one cluster for the whole file; each test leaves three healthy members behind.
+The id of a new member comes from its URLs and the current second, so each test adds members under URLs of its own.
 """
 
+import re
 import threading
 import time
 
@@ -10,11 +12,18 @@ import grpc
 import pytest
 
 from cluster import Cluster
-from clusters import ELECTION_SECONDS, FLAGS, accepts, ctl, hand_over, leader_and_followers, settled
-from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, eventually, failure, free_port, run
+from clusters import ELECTION_SECONDS, FLAGS, accepts, ctl, hand_over, http_status, leader_and_followers, settled
+from harness import (ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Command, Server, eventually, failure, free_port, moonctl_binary, run,
+                     start_all)
+from wire import M
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("whole")]
 HASLEADER = (("hasleader", "true"),)
+UNHEALTHY = ("UNAVAILABLE", "etcdserver: unhealthy cluster")
+UNKNOWN_IDS = [12345] if IS_ETCD else [0, 12345]
+NOT_A_LEARNER = ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member")
+NOT_FOR_LEARNER = "etcdserver: rpc not supported for learner"
+NOT_IN_SYNC = "etcdserver: can only promote a learner member which is in sync with leader"
 
 
 def test_member_list(cluster):
@@ -45,26 +54,34 @@ def test_a_member_that_was_added_by_its_address_joins_under_a_host_name(tmp_path
         eventually(lambda: joining.status() and joining.client.get(b"k", serializable=True), 20)
 
 
-def test_member_errors(cluster):
-    first, second, third = cluster.list()
-    client = second.client
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_member_errors(cluster, role):
+    first, _, third = cluster.list()
+    client = (cluster.wait_leader() if role == "leader" else cluster.followers()[0]).client
+    eventually(lambda: all(m.clientURLs for m in Cluster.member_list(first)))
+    before = Cluster.member_list(first)
     bad_urls = ("INVALID_ARGUMENT", "etcdserver: given member URLs are invalid")
-    for urls in (["not a url"], ["http://127.0.0.1"], ["ftp://127.0.0.1:1"]):
-        assert failure(settled, client.call, "Cluster.MemberAdd", peerURLs=urls) == bad_urls
+    for urls in ([], ["x"], ["not a url"], ["http://127.0.0.1"], ["ftp://127.0.0.1:1"], ["http://a:1/path"]):
+        assert failure(settled, client.call, "Cluster.MemberAdd", peerURLs=urls) == bad_urls, urls
+    if not IS_ETCD:
+        # A member has at most 16 URLs, and their length is limited.
+        for urls in (["http://a:1"] * 17, ["http://a:%d" % port for port in range(1, 18)], ["http://%s:1" % ("a" * 2000)]):
+            assert failure(client.call, "Cluster.MemberAdd", peerURLs=urls) == bad_urls
+            assert failure(client.call, "Cluster.MemberUpdate", ID=first.id, peerURLs=urls) == bad_urls
     exists = ("FAILED_PRECONDITION", "etcdserver: Peer URLs already exists")
-    assert failure(settled, client.call, "Cluster.MemberAdd", peerURLs=[first.peer_url]) == exists
+    assert failure(settled, client.call, "Cluster.MemberAdd", peerURLs=["http://b:1", first.peer_url]) == exists
     assert failure(client.call, "Cluster.MemberAdd", peerURLs=[first.peer_url], isLearner=True) == exists
     assert failure(client.call, "Cluster.MemberUpdate", ID=first.id, peerURLs=[third.peer_url]) == exists
     unknown = ("NOT_FOUND", "etcdserver: member not found")
     for method in ("MemberRemove", "MemberUpdate", "MemberPromote"):
         fields = {"peerURLs": ["http://127.0.0.1:9"]} if method == "MemberUpdate" else {}
-        assert failure(client.call, "Cluster." + method, ID=12345, **fields) == unknown, method
-    assert failure(client.call, "Cluster.MemberPromote", ID=first.id) == (
-        "FAILED_PRECONDITION", "etcdserver: can only promote a learner member")
+        for identity in UNKNOWN_IDS:
+            assert failure(client.call, "Cluster." + method, ID=identity, **fields) == unknown, method
+    assert failure(client.call, "Cluster.MemberPromote", ID=first.id) == NOT_A_LEARNER
     for tool in (ETCDCTL_34, ETCDCTL_35):
         done = ctl(cluster, "member", "remove", "3039", tool=tool, check=False)
         assert done.returncode == 1 and "member not found" in done.stderr
-    assert len(Cluster.member_list(first)) == 3
+    assert len(before) == 3 and Cluster.member_list(first) == before
 
 
 def test_member_update_changes_the_peer_url(cluster):
@@ -81,11 +98,23 @@ def test_member_update_changes_the_peer_url(cluster):
         eventually(lambda: follower.client.get(key, serializable=True), 10)
 
 
+@pytest.mark.moonraft
+def test_the_responses_to_changes_describe_the_members(cluster):
+    follower, urls = cluster.followers()[0], ["http://127.0.0.1:4", "http://127.0.0.1:5"]
+    added = follower.client.call("Cluster.MemberAdd", peerURLs=urls[:1], isLearner=True)
+    assert (added.header.revision, added.header.member_id) == (0, follower.id)
+    assert described([added.member]) == {"": (urls[:1], [], True)}
+    assert added.member in added.members and len(added.members) == 4
+    updated = follower.client.call("Cluster.MemberUpdate", ID=added.member.ID, peerURLs=urls)
+    assert updated.header.revision == 0 and described(updated.members)[""] == (urls, [], True)
+    follower.client.call("Cluster.MemberRemove", ID=added.member.ID)
+
+
 def test_the_life_of_a_learner(cluster, prefix):
-    """Added, rejected a second, started, limited, promoted, removed; it exits and its id never comes back."""
+    """Added, rejected a second, started, limited, restarted, promoted, removed; it exits and its id never comes back."""
     leader, (follower, other) = leader_and_followers(cluster)
     leader.client.put(prefix + b"old", b"value")
-    in_sync = ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member which is in sync with leader")
+    in_sync = ("FAILED_PRECONDITION", NOT_IN_SYNC)
 
     done = eventually(lambda: added_by(ETCDCTL_35, cluster, "http://127.0.0.1:1"), 15, 0.3)
     assert 'ETCD_INITIAL_CLUSTER_STATE="existing"' in done.stdout
@@ -97,7 +126,7 @@ def test_the_life_of_a_learner(cluster, prefix):
     assert failure(follower.client.call, "Cluster.MemberPromote", ID=added.ID) == in_sync
     assert failure(leader.client.call, "Maintenance.MoveLeader", targetID=added.ID) == (
         "FAILED_PRECONDITION", "etcdserver: bad leader transferee")
-    ctl(cluster, "member", "remove", "%x" % added.ID)
+    assert ctl(cluster, "member", "remove", "%x" % added.ID).stdout.startswith("Member %16x removed from cluster" % added.ID)
 
     learner = cluster.add(leader)
     try:
@@ -105,26 +134,28 @@ def test_the_life_of_a_learner(cluster, prefix):
         # It learns what it is from the leader.
         eventually(lambda: learner.status().isLearner, 10)
         eventually(lambda: learner.client.get(prefix + b"old", serializable=True), 15)
-        limited = "etcdserver: rpc not supported for learner"
-        for method, fields in (("KV.Range", {"key": b"k"}), ("KV.Put", {"key": b"k"}), ("KV.DeleteRange", {"key": b"k"}),
-                               ("KV.Txn", {}), ("Lease.LeaseGrant", {"TTL": 5}), ("Cluster.MemberList", {}),
-                               ("Maintenance.MoveLeader", {"targetID": 1})):
-            code, text = failure(learner.client.call, method, **fields)
-            assert text == limited and code in ("UNAVAILABLE", "FAILED_PRECONDITION"), (method, code, text)
-        with learner.client.watch() as stream:
-            stream.create(b"k")
-            assert stream.ended()[1] == limited
+        assert_limited(learner)
         # Its name and client URLs are published through the leader.
         eventually(lambda: any(m.name == learner.name and list(m.clientURLs) == [learner.url] and m.isLearner
                                for m in Cluster.member_list(follower)), 10)
         assert failure(leader.client.call, "Maintenance.MoveLeader", targetID=identity)[1] == (
             "etcdserver: bad leader transferee")
 
+        learner.kill()
+        learner.spawn()
+        eventually(lambda: (status := learner.status()) and status.isLearner, 20)
+
         eventually(lambda: promoted(follower, identity), 15)
+        assert failure(follower.client.call, "Cluster.MemberPromote", ID=identity) == NOT_A_LEARNER
         assert not next(m for m in Cluster.member_list(leader) if m.ID == identity).isLearner
         eventually(lambda: not learner.status().isLearner)
         eventually(lambda: accepts(learner), 10)
         assert learner.client.get(prefix + b"old").value == b"value"
+        if not IS_ETCD:
+            assert http_status(learner.url + "/readyz")[0] == 200
+            assert "etcd_server_learner_promote_successes 1" in metric_lines(follower)
+            assert any(line.startswith('etcd_server_learner_promote_failures{Reason="%s"}' % NOT_IN_SYNC)
+                       for line in metric_lines(follower))
 
         settled(follower.client.call, "Cluster.MemberRemove", ID=identity)
         assert len(Cluster.member_list(follower)) == 3
@@ -132,13 +163,40 @@ def test_the_life_of_a_learner(cluster, prefix):
         learner.spawn()
         status = learner.reap(20)
         assert status != 0 or IS_ETCD, "a removed member came back"
-        assert "remove" in learner.log_text().split("--- start at")[-1]
+        assert ("remove" if IS_ETCD else "removed") in learner.log_text().split("--- start at")[-1]
+        assert failure(leader.client.call, "Cluster.MemberPromote", ID=identity)[1] == "etcdserver: member not found"
     finally:
         del cluster.members[learner.name]
         if learner.process:
             learner.kill()
         if any(m.ID == identity for m in Cluster.member_list(leader)):
             leader.client.call("Cluster.MemberRemove", ID=identity)
+
+
+def assert_limited(learner):
+    """A learner rejects nearly all calls, and is alive but not ready."""
+    codes = ["FAILED_PRECONDITION", "UNAVAILABLE"] if IS_ETCD else ["FAILED_PRECONDITION"]
+    rejections = [(code, NOT_FOR_LEARNER) for code in codes]
+    for method, fields in [
+        ("KV.Range", {"key": b"k"}), ("KV.Put", {"key": b"k"}), ("KV.DeleteRange", {"key": b"k"}), ("KV.Txn", {}),
+        ("KV.Compact", {}), ("Lease.LeaseGrant", {"TTL": 5}), ("Lease.LeaseLeases", {}), ("Cluster.MemberList", {}),
+        ("Cluster.MemberAdd", {"peerURLs": ["http://a:1"]}), ("Maintenance.Alarm", {}), ("Maintenance.HashKV", {}),
+        ("Maintenance.MoveLeader", {"targetID": 1}), ("Auth.AuthStatus", {}), ("Auth.Authenticate", {}),
+    ]:
+        assert failure(learner.client.call, method, **fields) in rejections, method
+    assert failure(learner.client.raw, "/grpc.health.v1.Health/Check") in rejections
+    with learner.client.watch() as stream:
+        stream.create(b"k")
+        assert stream.ended() in rejections
+    if not IS_ETCD:
+        code, text = http_status(learner.url + "/readyz/non_learner")
+        assert code == 503 and b"[-]non_learner failed: not supported for learner" in text
+        assert http_status(learner.url + "/livez")[0] == 200
+        assert "etcd_server_is_learner 1" in metric_lines(learner)
+
+
+def metric_lines(member):
+    return http_status(member.url + "/metrics")[1].decode().splitlines()
 
 
 def added_by(tool, cluster, url):
@@ -150,45 +208,51 @@ def added_by(tool, cluster, url):
 
 def promoted(member, identity):
     try:
-        member.client.call("Cluster.MemberPromote", ID=identity)
+        members = member.client.call("Cluster.MemberPromote", ID=identity).members
+        assert not next(m for m in members if m.ID == identity).isLearner
         return True
     except grpc.RpcError as error:
-        assert error.details() == "etcdserver: can only promote a learner member which is in sync with leader"
+        assert error.details() == NOT_IN_SYNC
         return False
 
 
-def test_the_leader_can_be_removed_and_replaced(cluster, prefix):
+@pytest.mark.parametrize("through", ["follower", pytest.param("itself", marks=pytest.mark.moonraft)])
+def test_the_leader_can_be_removed_and_replaced(cluster, prefix, through):
     leader, followers = leader_and_followers(cluster)
     leader.client.put(prefix + b"k", b"v")
     joiner = cluster.add(followers[0], learner=False)
     identity = leader.id
     eventually(lambda: accepts(joiner), 20)
-
-    def removed():
-        try:
-            followers[0].client.call("Cluster.MemberRemove", ID=identity)
-            return True
-        except grpc.RpcError as error:
-            # The new member has to be connected for a while before others may leave.
-            assert error.details() == "etcdserver: unhealthy cluster", error.details()
-            return False
-    eventually(removed, 15, 0.3)
+    # The new member has to be connected for a while before others may leave.
+    settled((leader if through == "itself" else followers[0]).client.call, "Cluster.MemberRemove", ID=identity)
     del cluster.members[leader.name]
     leader.reap(20)
     cluster.wait_leader()
     assert {m.name for m in Cluster.member_list(joiner)} == {m.name for m in cluster.list()}
     assert joiner.client.get(prefix + b"k").value == b"v"
+    joiner.client.put(prefix + b"after")
     leader.client.close()
 
 
-def test_a_member_is_not_added_to_an_unhealthy_cluster(cluster):
+def test_a_member_is_neither_added_to_nor_removed_from_an_unhealthy_cluster(cluster):
     leader, followers = leader_and_followers(cluster)
     followers[0].kill()
     # Who is heard of within an election timeout counts as reachable.
-    time.sleep(1.3 * ELECTION_SECONDS)
-    assert failure(leader.client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"]) == (
-        "UNAVAILABLE", "etcdserver: unhealthy cluster")
+    time.sleep(2 * ELECTION_SECONDS)
+    assert failure(leader.client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"]) == UNHEALTHY
+    assert failure(leader.client.call, "Cluster.MemberRemove", ID=followers[1].id) == UNHEALTHY
     assert len(Cluster.member_list(leader)) == 3
+
+
+@pytest.mark.moonraft
+def test_voters_that_never_start_count_against_the_next_one(cluster):
+    """Three are a quorum of five, but not of six."""
+    client = cluster.wait_leader().client
+    unstarted = [client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:%d" % port]).member.ID for port in (6, 7)]
+    assert failure(client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:3"])[1] == (
+        "etcdserver: re-configuration failed due to not enough started members")
+    for identity in unstarted:
+        client.call("Cluster.MemberRemove", ID=identity)
 
 
 def test_a_second_unstarted_member_is_rejected(tmp_path, binary):
@@ -201,6 +265,7 @@ def test_a_second_unstarted_member_is_rejected(tmp_path, binary):
 
 
 @pytest.mark.moonraft
+@pytest.mark.long
 def test_a_member_that_was_away_follows_a_leader_it_does_not_know(tmp_path, binary):
     """Members are replaced while one is down. When it returns, the only other member that runs is new to it."""
     with Cluster(tmp_path, 3, FLAGS) as cluster:
@@ -232,8 +297,7 @@ def test_a_member_that_was_away_follows_a_leader_to_its_new_address(tmp_path, bi
         away, moved, other = cluster.start().list()
         away.kill()
         cluster.wait_leader()
-        moved.listen_port = free_port()
-        moved.peer_url = "http://127.0.0.1:%d" % moved.listen_port
+        moved.peer_port = moved.listen_port = free_port()
         settled(other.client.call, "Cluster.MemberUpdate", ID=moved.id, peerURLs=[moved.peer_url])
         moved.terminate()
         moved.spawn()
@@ -260,10 +324,87 @@ def test_changes_that_follow_each_other_all_get_responses(cluster):
     start = time.monotonic()
     answers = [None if f.exception() is None else (f.exception().code().name, f.exception().details()) for f in pending]
     assert time.monotonic() - start < 5
-    assert set(answers) <= {None, ("UNAVAILABLE", "etcdserver: unhealthy cluster")}, answers
+    assert set(answers) <= {None, UNHEALTHY}, answers
     assert None in answers
     for member in cluster.list():
         settled(member.client.call, "Cluster.MemberUpdate", ID=member.id, peerURLs=[member.peer_url])
+
+
+class Bare(Server):
+    """A member that has only its `flags` and variables."""
+
+    def command(self):
+        return [self.program, *self.flags]
+
+
+@pytest.fixture
+def from_one_file(tmp_path):
+    """Three members that one configuration file describes."""
+    file = tmp_path / "cluster.toml"
+    members = [Bare(tmp_path / name, name, ["--config", file, "--member", name]) for name in ("n1", "n2", "n3")]
+    file.write_text("".join('[[cluster.member]]\nname = "%s"\npeer-urls = ["%s"]\nclient-urls = ["%s"]\n'
+                            % (m.name, m.peer_url, m.url) for m in members))
+    for member in members:
+        member.directory.mkdir()
+    return start_all(members)
+
+
+def members_known_to(server):
+    with server.client() as client:
+        return described(client.call("Cluster.MemberList", linearizable=True).members)
+
+
+def as_voters(servers):
+    return {m.name: ([m.peer_url], [m.url], False) for m in servers}
+
+
+@pytest.mark.moonraft
+def test_one_file_describes_a_cluster(from_one_file):
+    for member in from_one_file:
+        with member.client() as client:
+            client.put(b"all/" + member.name.encode())
+    for member in from_one_file:
+        with member.client() as client:
+            assert [kv.key for kv in client.prefix(b"all/").kvs] == [b"all/n1", b"all/n2", b"all/n3"]
+        assert members_known_to(member) == as_voters(from_one_file)
+
+
+@pytest.mark.moonraft
+def test_moonctl_replaces_a_dead_member_over_an_interruption(from_one_file, tmp_path):
+    dead = next(m for m in from_one_file if m.status().leader != m.status().header.member_id)
+    others, old = [m for m in from_one_file if m is not dead], dead.status().header.member_id
+    with dead.client() as client:
+        client.put(b"k", b"v")
+    dead.kill()
+    new = Bare(tmp_path, "n4")
+    new.flags = ["--listen-client-urls", new.url, "--listen-peer-urls", new.peer_url, "--data-dir", new.data]
+    command = [moonctl_binary(), "--endpoints", ",".join(m.address for m in others), "member", "replace", "%x" % old, "n4"]
+    replace = [*command, "--peer-urls=" + new.peer_url]
+
+    plan = run(replace).stdout
+    assert plan.count("\n") == 5 and "Nothing was changed" in plan and "[done]" not in plan
+    assert len(members_known_to(others[0])) == 3
+    assert run([*command, "--peer-urls=" + dead.peer_url]).stdout.startswith("1. remove the old member")
+
+    first = Command([*replace, "--yes"])
+    printed = first.lines(7, timeout=20)
+    assert printed[0].startswith("Added the learner ") and printed[-1] == "Waiting until it has started."
+    first.close()
+    assert "1. [done] add" in run(replace).stdout
+
+    second = Command([*replace, "--yes"])
+    printed = "\n".join(second.lines(6, timeout=20))
+    assert printed.startswith("Start the new member's process")
+    new.env.update(re.findall(r'^(ETCD_\w+)="(.*)"$', printed, re.M))
+    assert (new.env["ETCD_NAME"], new.env["ETCD_INITIAL_CLUSTER_STATE"]) == ("n4", "existing")
+    new.spawn()
+    status, output, errors = second.finish(timeout=60)
+    assert status == 0, output + errors
+    assert "Promoted" in output and "Removed %x." % old in output and "Done." in output
+    assert members_known_to(others[0]) == as_voters([*others, new])
+    assert run([*replace, "--yes"]).stdout.startswith("Done.\n")
+    with new.wait_ready().client() as client:
+        assert client.get(b"k").value == b"v"
 
 
 # ------------------------------------------------------------------------------------------------- leadership
@@ -273,17 +414,20 @@ def test_move_leader(cluster):
     leader, (target, other) = leader_and_followers(cluster)
     assert failure(target.client.call, "Maintenance.MoveLeader", targetID=other.id) == (
         "FAILED_PRECONDITION", "etcdserver: not leader")
-    assert failure(leader.client.call, "Maintenance.MoveLeader", targetID=4711) == (
-        "FAILED_PRECONDITION", "etcdserver: bad leader transferee")
+    for identity in UNKNOWN_IDS:
+        assert failure(leader.client.call, "Maintenance.MoveLeader", targetID=identity) == (
+            "FAILED_PRECONDITION", "etcdserver: bad leader transferee")
     term = leader.status().raftTerm
     # A transfer needs no election timeout.
     assert hand_over(leader, target) < ELECTION_SECONDS
     assert cluster.wait_leader() is target
     assert target.status().raftTerm > term
-    for tool in (ETCDCTL_34, ETCDCTL_35):
+    request = M.MoveLeaderRequest(targetID=other.id).SerializeToString()
+    assert target.client.raw("/etcdserverpb.Maintenance/MoveLeader", request) == b""
+    for tool in [ETCDCTL_34, ETCDCTL_35] + ([] if IS_ETCD else [moonctl_binary()]):
         current, (next_, _) = leader_and_followers(cluster)
         done = ctl(cluster, "move-leader", "%x" % next_.id, tool=tool)
-        assert "Leadership transferred from %x to %x" % (current.id, next_.id) in done.stdout
+        assert done.stdout == "Leadership transferred from %x to %x\n" % (current.id, next_.id)
         assert cluster.wait_leader() is next_
     done = run([ETCDCTL_35, "--endpoints=" + current.address, "move-leader", "%x" % current.id], check=False)
     assert done.returncode != 0 and "no leader endpoint given" in done.stderr

@@ -22,7 +22,7 @@ def lock(members):
 
 
 @pytest.mark.skipif(COMPILER is None, reason="no C compiler")
-@pytest.mark.parametrize("role", [1, 0], ids=["follower", "leader"])
+@pytest.mark.parametrize("role", [pytest.param(1, marks=pytest.mark.long), 0], ids=["follower", "leader"])
 def test_a_member_whose_disk_hangs_sends_its_clients_away_and_returns_with_the_disk(tmp_path, library, role, request):  # noqa: F811
     site = Site(tmp_path)
     for member in site:
@@ -46,7 +46,7 @@ def test_a_member_whose_disk_hangs_sends_its_clients_away_and_returns_with_the_d
             hung.serves_nobody("stalled", "this member has stopped applying")
             assert waiter.lines(1, PATIENCE)[0].startswith("job/")
             assert all(member.is_ready() for member in healthy)
-    assert site.settle(3) == ids and hung.state() == "serving"
+    assert site.settle(3) == ids and hung.serving_state() == "serving"
     assert read(hung, b"key/") == written and alarms(hung) == set()
 
 

@@ -30,8 +30,7 @@ def big(number):
 def cluster(tmp_path_factory, binary):
     with Cluster(tmp_path_factory.mktemp("cluster"), 3, FLAGS + ["--peers.snapshot-rate", "2MiB"], token="e2e") as made:
         made.start()
-        for n in range(400):
-            made.list()[0].client.put(b"big/%d" % n, big(n))
+        made.list()[0].client.put_all((b"big/%d" % n, big(n)) for n in range(400))
         yield made
 
 
@@ -125,6 +124,7 @@ def test_a_transfer_continues_after_its_connection_was_reset(cluster, whole, pre
     assert reused(leader, logged) >= 1 << 20
 
 
+@pytest.mark.long
 def test_the_rate_does_not_apply_while_the_quorum_waits(cluster, whole, prefix):
     victim, leader = fall_behind(cluster, prefix)
     other = next(member for member in cluster.serving() if member is not leader)
@@ -167,6 +167,7 @@ def test_leader_killed_while_it_sends(cluster, prefix):
 
 
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
+@pytest.mark.long
 def test_a_leader_that_falls_silent_while_it_sends_does_not_stop_all_writes(cluster, whole, prefix, fault):
     """The receiver used to wait for it until `peers.snapshot-timeout`, 30 s, and rejected the new leader's snapshot."""
     victim, leader = fall_behind(cluster, prefix)

@@ -43,7 +43,7 @@ def runs(tmp_path_factory):
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("name", [
-    pytest.param(name, marks={"freezes": [LOSES, pytest.mark.long], "disks": [pytest.mark.long]}.get(name, []))
+    pytest.param(name, marks={"kills": [], "freezes": [LOSES, pytest.mark.long]}.get(name, [pytest.mark.long]))
     for name in SCHEDULES])
 def test_everything_clients_saw_adds_up(runs, binary, name):
     violations, run = runs(name)
@@ -91,6 +91,7 @@ def test_faulty_disks_and_clocks(tmp_path, binary):
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.long
 def test_writes_are_accepted_soon_after_the_leader_was_killed(tmp_path, binary):
     times = failover.failover(tmp_path, trials=5)
     print("\nelection timeouts of %d ms: %s" % (ELECTION, " ".join("%.2f" % t for t in times)))

@@ -72,7 +72,7 @@ HOLD = {"MOONRAFT_CLUSTER_MAX_FEATURE_LEVEL": "0.5"}
 
 def restart(member, binary, variables=None):
     assert member.terminate(30) == 0, member.tail()
-    member.binary = binary
+    member.program = binary
     member.env = {name: value for name, value in member.env.items() if name not in HOLD} | (variables or {})
     member.spawn()
     member.wait_ready()
@@ -156,13 +156,13 @@ def test_the_previous_release_is_rejected_after_the_point_of_no_return(productio
         restart(member, SERVER_BINARY)
     eventually(lambda: not any(map(can_go_back, production.members)), 20)
     assert last.terminate(30) == 0
-    last.binary = production.release.server
+    last.program = production.release.server
     last.spawn()
     eventually(lambda: "has feature level 0.6" in last.log_text(), 20)
     with first.client() as root:
         root.put(b"/shop/after")
     last.kill()
-    last.binary = SERVER_BINARY
+    last.program = SERVER_BINARY
     last.spawn()
     last.wait_ready()
     with last.client() as root:

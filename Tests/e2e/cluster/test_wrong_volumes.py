@@ -9,7 +9,7 @@ from harness import run_to_end
 from mistakes import Operator, Site, alarms, copy_volume, corrupt, holds, read, says, until, write
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
-BOTH = pytest.mark.parametrize("is_managed", [True, False], ids=["managed", "by hand"])
+BOTH = pytest.mark.parametrize("is_managed", [True, pytest.param(False, marks=pytest.mark.long)], ids=["managed", "by hand"])
 
 
 def take_snapshot(site, member):

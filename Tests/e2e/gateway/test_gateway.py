@@ -103,6 +103,7 @@ def test_a_stream_that_the_server_ends_says_why(start):
                   "http_status": "Service Unavailable"}}
 
 
+@pytest.mark.long_in_production
 def test_a_watcher_that_reads_late_gets_everything(server, prefix):
     value = b64("x" * 100_000)
     with Stream(server, "/v3/watch", {"create_request": {"key": b64(prefix)}}, timeout=20) as stream:
@@ -139,6 +140,7 @@ def test_a_lock_waits_for_its_turn(server, prefix):
     assert time.monotonic() - begun > 0.3
 
 
+@pytest.mark.long_in_production
 def test_many_long_ranges_at_once(server, client, prefix):
     """They are read on a thread of their own, in turns."""
     for start in range(0, 2500, 100):

@@ -15,11 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
-from harness import (
-    ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run, send_signal)
+from harness import ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run
+from member_process import send_signal
 from monitoring import scrape
 
-pytestmark = [pytest.mark.profiles,
+pytestmark = [pytest.mark.profiles, pytest.mark.long_in_production,
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 
 

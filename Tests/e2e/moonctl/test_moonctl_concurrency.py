@@ -10,7 +10,7 @@ import pytest
 
 from harness import ETCDCTL_35, Command, eventually, moonctl_binary, run
 
-pytestmark = [pytest.mark.profiles,
+pytestmark = [pytest.mark.profiles, pytest.mark.long_in_production,
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 
 

@@ -21,7 +21,7 @@ from console_pages import blank_page, show, sign_in
 from gateway import ask, b64, call, dial
 from harness import ROOT, Client, Server, eventually
 
-pytestmark = [pytest.mark.moonraft, pytest.mark.profiles]
+pytestmark = [pytest.mark.moonraft, pytest.mark.profiles, pytest.mark.long_in_production]
 FLAGS = ["--clients.console", "--quota-backend-bytes", str(64 << 20)]
 #: Seconds between two messages of the console.
 INTERVAL = 2

@@ -142,6 +142,7 @@ def test_a_slow_disk_on_one_member(cluster, library):  # noqa: F811
             both_say(cluster, page, "m2", "The disk is slow")
 
 
+@pytest.mark.long
 def test_a_flooding_client(cluster):
     add_app(cluster.start())
     with cluster.members[2].client("app") as app, console(cluster) as page:

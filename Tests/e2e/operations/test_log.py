@@ -60,8 +60,9 @@ def test_a_clean_start_is_one_line_and_an_idle_node_is_silent(node):
 
 
 def test_three_members_start_and_idle_silently(tmp_path):
-    # A new member warns if the others start more than an election timeout after it.
-    with Cluster(tmp_path, 3, [*PATIENT, "--election-timeout", "5000"]) as cluster:
+    # A new member warns if the others start more than an election timeout after it. The first election begins after two
+    # heartbeat intervals. If the other two are not connected by then, the next one comes too late for a silent start.
+    with Cluster(tmp_path, 3, [*PATIENT, "--heartbeat-interval", "500", "--election-timeout", "5000"]) as cluster:
         cluster.start()
         for member in cluster.list():
             told(member, "ready")
@@ -201,8 +202,7 @@ def test_a_leader_that_stops_hands_over(cluster):
 
 def test_members_come_and_go_and_a_snapshot_is_sent(cluster):
     leader = cluster.wait_leader()
-    for number in range(700):
-        leader.client.put(b"fill/%d" % (number % 50), b"x" * 1000)
+    leader.client.put_all((b"fill/%d" % (number % 50), b"x" * 1000) for number in range(700))
     added = cluster.add(leader)
     line = told(leader, "member added", **{"member-id": "%x" % added.id})
     assert line["role"] == "learner" and line["peer-urls"] == added.peer_url

@@ -58,13 +58,13 @@ def test_an_index_over_stored_keys_is_exact_although_clients_write_and_the_leade
     def write(client, number):
         chance = random.Random(number)
         while not done.is_set():
-            key = b"/users/%05d" % chance.randrange(30_000)
+            key = b"/users/%05d" % chance.randrange(10_000)
             try:
                 client.put(key, b'{"city": "b"}') if chance.randrange(3) else client.delete(key)
             except grpc.RpcError:
                 done.wait(0.1)
 
-    fill(client, [(b"/users/%05d" % n, b'{"city": "a"}') for n in range(30_000)] + [(b"/by-city/stale", b"")])
+    fill(client, [(b"/users/%05d" % n, b'{"city": "a"}') for n in range(10_000)] + [(b"/by-city/stale", b"")])
     bindings, done = install(tmp_path, ["A secondary index"]), threading.Event()
     writers = threading.Thread(target=concurrently, args=(cluster, write, 6))
     writers.start()

@@ -19,7 +19,7 @@ from clusters import http_status
 from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, run
 from member_state import metric
 from plugin_files import AUDITOR, Plugins, reload, replace
-from plugin_sets import LIMIT, shared
+from plugin_sets import LIMIT, ONE_MEMBER, shared
 from receivers import Webhook
 from restores import restored
 from wire import METHODS
@@ -221,6 +221,7 @@ def test_best_effort_records_for_a_set_that_does_not_start_are_counted_as_droppe
                >= len(written))
 
 
+@ONE_MEMBER
 def test_a_set_that_cannot_continue_a_hash_chain_is_rejected(shared):
     for chain in ("false", "true"):
         lua = AUDITOR.replace("chain = true", "chain = " + chain)
@@ -234,6 +235,7 @@ def test_a_set_that_cannot_continue_a_hash_chain_is_rejected(shared):
     assert member.client.put(b"after")
 
 
+@ONE_MEMBER
 def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):
     directory = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
     (directory / "tests").mkdir()
@@ -243,6 +245,7 @@ def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):
     assert shared.list()["sets"] == []
 
 
+@ONE_MEMBER
 def test_push_finds_errors_in_the_code(shared):
     assert "hide/init.lua:1: req has no field \"kex\"" in shared.push("hide", "authz", HIDE.replace("key", "kex")).stderr
     directory = shared.plugins.write("hide", ["authz"], HIDE[:-1])
@@ -274,6 +277,7 @@ def test_a_rollback_does_not_remove_all_plugins(shared):
     assert shared.ctl("rollback").stdout.startswith("Set 1 is active")
 
 
+@ONE_MEMBER
 def test_a_new_version_for_the_shadow_is_not_enforced(shared):
     shared.put_in_force("limit", "admit_validate", LIMIT % 9)
     same = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
@@ -290,6 +294,7 @@ def test_a_new_version_for_the_shadow_is_not_enforced(shared):
     eventually(lambda: "decision differs" in member.log_text())
 
 
+@ONE_MEMBER
 def test_a_shadow_with_another_configuration_warns_of_a_new_version(shared):
     manifest = '[config.most]\ntype = "array"\nitems = { type = "integer" }\n'
     both = ('[[plugin]]\nname = "limit"\nconfig = { most = [1] }\n'
@@ -300,6 +305,7 @@ def test_a_shadow_with_another_configuration_warns_of_a_new_version(shared):
     assert 'runs in "limit" too' in shared.push("limit", "admit_validate", LIMIT % 5, manifest=manifest).stderr
 
 
+@ONE_MEMBER
 def test_push_rejects_a_set_that_cannot_be_activated(shared):
     shared.push("limit", "admit_validate", LIMIT % 5)
     other = str(shared.plugins.write("other", ["admit_validate"], LIMIT % 9))
@@ -315,6 +321,7 @@ def test_push_rejects_a_set_that_cannot_be_activated(shared):
     shared.ctl("activate")
 
 
+@ONE_MEMBER
 def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
     manifest = '[config.most]\ntype = "integer"\nmin = 1\n[config.word]\ntype = "string"\nsecret = true\nmin = 8\n'
     directory = str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 5, manifest))
@@ -329,6 +336,7 @@ def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
         assert "members" in shared.refusal("activate").lower()
 
 
+@ONE_MEMBER
 def test_push_runs_the_checks_of_the_members(shared):
     audit, feed = str(ROOT / "plugins/audit-log"), str(ROOT / "plugins/change-feed")
     shared.ctl("push", audit)
@@ -348,6 +356,7 @@ def test_push_runs_the_checks_of_the_members(shared):
     assert len(shared.list()["sets"]) == 1
 
 
+@ONE_MEMBER
 def test_push_leaves_to_the_members_what_depends_on_their_files(shared):
     secrets = 'config = { url = { env = "URL" }, ca = "ca.pem", sign_key = { file = "key.pem" } }\n'
     issuer = 'config = { jwt = [{ keys = "keys.json" }], tokens = [{ user = "a", secret = { env = "TOKEN" } }] }\n'
@@ -359,6 +368,7 @@ def test_push_leaves_to_the_members_what_depends_on_their_files(shared):
     assert "Warning: reads: init needs a secret or file that only the members have" in done.stderr
 
 
+@ONE_MEMBER
 def test_a_set_takes_several_receivers_of_one_kind(shared):
     binding = '[[plugin]]\nname = "%s"\nid = "%s"\nconfig = { url = "%s", syslog = "udp://127.0.0.1:%d" }\n'
     with Webhook() as audit, Webhook() as first, Webhook() as second:
@@ -370,12 +380,14 @@ def test_a_set_takes_several_receivers_of_one_kind(shared):
         eventually(lambda: all("/heard" in json.dumps(hook.events) for _, _, hook in receivers), 20)
 
 
+@ONE_MEMBER
 def test_push_does_not_print_a_token_in_place_of_its_hash(shared):
     bindings = '[[plugin]]\nname = "auth"\nconfig = { tokens = [{ user = "robot", sha256 = "%s" }] }\n' % ("t" * 64)
     said = shared.refusal("push", str(ROOT / "plugins/auth"), shared.bindings(bindings))
     assert "a string of 64 bytes does not match" in said and "tttt" not in said
 
 
+@ONE_MEMBER
 def test_push_warns_of_a_directory_that_has_lost_its_table(shared):
     directories = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in ("limit", "limit-next")]
     bindings = shared.bindings('[[plugin]]\nname = "limit"\n')
@@ -384,6 +396,7 @@ def test_push_warns_of_a_directory_that_has_lost_its_table(shared):
     assert shared.ctl("push", *directories, bindings).stderr == ""
 
 
+@ONE_MEMBER
 def test_push_leaves_out_directories_that_are_not_plugins(shared):
     bindings = shared.bindings("""
 [[plugin]]
@@ -405,6 +418,7 @@ config = { syslog = "udp://127.0.0.1" }
     assert "misspelt" in shared.refusal("push", str(ROOT / "plugins/auth"), str(ROOT / "plugins/misspelt"))
 
 
+@ONE_MEMBER
 def test_bound_lists_plugins_in_the_order_in_which_they_run(shared):
     directories = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in "abc"]
     shared.ctl("push", *directories, shared.bindings(
@@ -467,8 +481,7 @@ def test_a_member_that_cannot_load_the_set_serves_nobody_until_it_can(shared):
 
 def test_a_new_member_joins_with_the_set(shared):
     shared.put_in_force("hide", "authz", HIDE)
-    for number in range(700):
-        shared.cluster.list()[0].client.put(b"k%d" % number)
+    shared.cluster.list()[0].client.put_all((b"k%d" % number, b"") for number in range(700))
     member = shared.cluster.add(shared.cluster.list()[0], learner=False)
     answer = answer_of_the_first_request(member, Client.range, b"secret", serializable=True)
     assert answer == HIDDEN
@@ -548,6 +561,7 @@ name = "audit-log"
     assert "cannot open the sink webhook" in shared.refusal("activate")
 
 
+@ONE_MEMBER
 def test_a_snapshot_keeps_the_set(shared, tmp_path):
     shared.put_in_force("limit", "admit_validate", LIMIT % 5)
     member = shared.cluster.list()[0]

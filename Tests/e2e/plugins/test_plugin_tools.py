@@ -11,7 +11,7 @@ import pytest
 
 from accounts import add_user, password, switch_on
 from harness import SERVER_BINARY, Server, eventually, failure, moonctl_binary, run
-from plugin_sets import LIMIT, shared  # noqa: F401 (a fixture)
+from plugin_sets import LIMIT, ONE_MEMBER, shared  # noqa: F401 (a fixture)
 from plugin_files import Plugins, reload
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
@@ -26,6 +26,7 @@ def commands(program):
     return set(re.findall(r"^  ([a-z]+)  +[A-Z]", page, re.MULTILINE))
 
 
+@ONE_MEMBER
 def test_the_printed_steps_enforce_a_new_plugin(shared, tmp_path):
     package = tmp_path / "mine" / "small-values"
     steps = re.findall(r"\d\. moonctl plugin (.*)", plugin("new", package).stdout)
@@ -106,6 +107,7 @@ def test_an_edited_package_runs_as_a_shadow_and_is_promoted(shared):
     assert members[0].client.put(b"7 bytes")
 
 
+@ONE_MEMBER
 def test_a_shadow_outlasts_other_pushes_until_it_is_dropped(shared):
     directory = str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 9))
     assert "no version of limit to compare with" in shared.refusal("push", directory, "--shadow")
@@ -121,6 +123,7 @@ def test_a_shadow_outlasts_other_pushes_until_it_is_dropped(shared):
     assert "shadow" not in last["bindings"]
 
 
+@ONE_MEMBER
 def test_a_promotion_does_not_lose_the_configuration_of_the_shadow(shared):
     shared.push("limit", "admit_validate", LIMIT % 9)
     table = '[[plugin]]\nname = "limit"\nconfig = { most = 3 }\n'

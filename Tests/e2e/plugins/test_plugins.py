@@ -16,6 +16,7 @@ import pytest
 
 from gateway import ask, b64
 from harness import SERVER_BINARY, Server, eventually, failure, put_op, refused, run, txn_op, without_id
+from live_files import lines_in
 from plugin_files import AUDITOR, Plugins, reload
 
 pytestmark = pytest.mark.moonraft
@@ -177,8 +178,7 @@ def test_requests_in_json_pass_the_same_plugins(server, client):
         assert (answered, message and without_id(message)) == (status, text)
         assert ("would be refused" in headers.get("Grpc-Trailer-moonraft-plugin-warning", "")) == (key == "/warn/k")
     assert client.get(b"/upper/json").value == b"V"
-    audited = eventually(lambda: [line for path in server.directory.rglob("audit.log") for line in path.read_text().splitlines()
-                                  if "/upper/json" in line])
+    audited = eventually(lambda: [line for line in lines_in(server.directory, "audit.log") if "/upper/json" in line])
     assert '"rpc":"put"' in audited[0]
     client.delete(b"/upper/json")
 

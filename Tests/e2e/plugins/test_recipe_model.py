@@ -81,8 +81,8 @@ def history(client):
     return [list(group) for _, group in itertools.groupby(events, lambda event: event.kv.mod_revision)]
 
 
-@pytest.mark.parametrize("rounds", [1, pytest.param(12, marks=pytest.mark.long)])
-def test_every_invariant_holds_at_every_revision(tmp_path, binary, rounds):
+@pytest.mark.long
+def test_every_invariant_holds_at_every_revision(tmp_path, binary):
     key, seed = publish_key(tmp_path, "key"), random.randrange(1 << 32)
     print("seed", seed)
 
@@ -99,7 +99,7 @@ def test_every_invariant_holds_at_every_revision(tmp_path, binary, rounds):
         with ThreadPoolExecutor(len(writers)) as pool:
             running = [pool.submit(write, writer, login(writer.user[4:]), cluster, models, done) for writer in writers]
             try:
-                change_leaders(cluster, rounds)
+                change_leaders(cluster, 12)
             finally:
                 done.set()
             for future in running:

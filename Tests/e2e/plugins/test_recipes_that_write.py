@@ -1,4 +1,4 @@
-"""The recipes of docs/plugins/cookbook.md whose scripts write hold as printed, with 100 writers on three members."""
+"""The recipes of docs/plugins/cookbook.md whose scripts write hold as printed, with up to 100 writers on three members."""
 
 import json
 import random
@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
 RECIPES = ["A secondary index", "A unique field", "A counter", "A transfer between two accounts",
            "A queue with claim and timeout", "A default lifetime", "An approval that can be used once",
            "A total for each team", "A bin for expired keys"]
+WRITERS = pytest.mark.parametrize("writers", [15, pytest.param(100, marks=pytest.mark.long)])
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +42,8 @@ def test_each_script_has_at_most_30_lines():
         assert len(script.splitlines()) <= 30, title
 
 
-def test_a_secondary_index(cluster):
+@WRITERS
+def test_a_secondary_index(cluster, writers):
     def write(client, number):
         chance = random.Random(number)
         for _ in range(10):
@@ -55,7 +57,7 @@ def test_a_secondary_index(cluster):
 
     client = cluster.serving()[0].client
     first = client.revision()
-    concurrently(cluster, write)
+    concurrently(cluster, write, writers)
     last = client.revision()
     for revision in range(last, first, -25):
         users = client.prefix(b"/users/", revision=revision).kvs
@@ -93,13 +95,16 @@ def test_a_unique_field(cluster):
     assert "JSON" in outcome(client.put, b"/logins/w", b'{"email": "twice@a", "a": 1, "a": 1}')
 
 
-def test_a_counter(cluster):
-    numbers = concurrently(cluster, lambda client, _: [call(client, "counter/add", {"name": "n"}) for _ in range(20)])
-    assert sorted(sum(numbers, [])) == list(range(1, 2001))
-    assert cluster.serving()[0].client.get(b"/counters/n").value == b"2000"
+@WRITERS
+def test_a_counter(cluster, writers):
+    name = "n%d" % writers
+    numbers = concurrently(cluster, lambda client, _: [call(client, "counter/add", {"name": name}) for _ in range(20)], writers)
+    assert sorted(sum(numbers, [])) == list(range(1, 20 * writers + 1))
+    assert cluster.serving()[0].client.get(b"/counters/" + name.encode()).value == b"%d" % (20 * writers)
 
 
-def test_a_transfer_between_two_accounts(cluster):
+@WRITERS
+def test_a_transfer_between_two_accounts(cluster, writers):
     client = cluster.serving()[0].client
     for account in range(5):
         first = client.put(b"/accounts/%d" % account, b"100").header.revision
@@ -115,7 +120,7 @@ def test_a_transfer_between_two_accounts(cluster):
         return done
 
     expected = {name: 100 for name in "01234"}
-    for transfer in sum(concurrently(cluster, write), []):
+    for transfer in sum(concurrently(cluster, write, writers), []):
         expected[transfer["from"]] -= transfer["amount"]
         expected[transfer["to"]] += transfer["amount"]
     assert contents(client, b"/accounts/") == {"/accounts/" + name: str(money) for name, money in expected.items()}

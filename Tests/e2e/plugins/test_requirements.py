@@ -15,6 +15,7 @@ import pytest
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import ROOT, Client, compare, delete_op, eventually, failure, prefix_end, put_op, txn_op, without_id
+from live_files import lines_in
 from plugin_files import AUDITOR, Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -106,14 +107,15 @@ def write_all(cluster, writers, write, meanwhile=lambda: None):
     return outcomes
 
 
-def test_400_writers_never_exceed_a_quota(guarded):
+@pytest.mark.parametrize("writers", [90, pytest.param(400, marks=pytest.mark.long)])
+def test_concurrent_writers_never_exceed_a_quota(guarded, writers):
     """Each writer tries three new keys, for two teams in turn. Both teams end with exactly 100."""
     def write(client, number):
-        teams = [(number + attempt) % 2 for attempt in range(3)]
+        teams = [writers + (number + attempt) % 2 for attempt in range(3)]
         return [(team, told(client.put, b"/teams/%d/%d-%d" % (team, number, attempt), timeout=60))
                 for attempt, team in enumerate(teams)]
-    answers = [one for some in write_all(guarded, 400, write) for one in some]
-    for team in (0, 1):
+    answers = [one for some in write_all(guarded, writers, write) for one in some]
+    for team in (writers, writers + 1):
         assert len(guarded.list()[0].client.prefix(b"/teams/%d/" % team).kvs) == 100
         refusal = ("RESOURCE_EXHAUSTED", FULL + "/teams/%d/" % team)
         assert {answer for of, answer in answers if of == team} == {None, refusal}
@@ -224,7 +226,7 @@ def test_a_rejection_is_logged_counted_and_audited(guarded):
     assert any(float(text.split()[-1]) >= 1 for text in denies), denies
 
     def refusals():
-        lines = [line for path in member.directory.rglob("audit.log") for line in path.read_text().splitlines()]
+        lines = lines_in(member.directory, "audit.log")
         return [record for record in map(json.loads, lines) if record.get("stage") == "completed" and record["code"]]
     record = eventually(refusals)[-1]
     assert not record["allowed"] and record["message"] == FULL + "/teams/audited/"
@@ -236,8 +238,9 @@ def test_members_that_restart_and_join_agree(guarded):
     """A member that replays the log, or gets a snapshot, has the same state afterwards."""
     members = guarded.list()
     members[2].kill()
-    for number in range(700):
-        told(members[0].client.put, b"/teams/late/%d" % number)
+    for first in range(0, 700, 50):
+        for put in [members[0].client.future("KV.Put", key=b"/teams/late/%d" % (first + n)) for n in range(50)]:
+            told(put.result)
     members[2].spawn()
     revision = members[0].client.revision()
 

@@ -18,6 +18,7 @@ from cluster import Cluster
 from clusters import FLAGS, ctl, leader_and_followers
 from cookbook import install
 from harness import compare, delete_op, eventually, failure, moonctl_binary, prefix_end, put_op, range_op, txn_op
+from live_files import lines_in
 from plugin_files import AUDITOR, Plugins
 from procedures import PATIENCE, call, concurrently, contents
 from production import Production
@@ -146,7 +147,7 @@ def follower(cluster):
 
 
 def lines(member, name):
-    return [json.loads(line) for file in member.directory.rglob(name) for line in file.read_text().splitlines()]
+    return [json.loads(line) for line in lines_in(member.directory, name)]
 
 
 # Added writes

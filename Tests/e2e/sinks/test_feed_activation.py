@@ -11,7 +11,8 @@ from cluster import Cluster
 from clusters import FLAGS, accepts, hand_over, leader_and_followers
 from cookbook import install
 from feeds import Writer, lines
-from harness import ROOT, eventually, moonctl_binary, run
+from harness import eventually, moonctl_binary, run
+from plugin_files import without_tests
 from receivers import Webhook
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
@@ -29,7 +30,7 @@ def test_a_newly_activated_feed_misses_no_change(tmp_path, binary):
             return run([moonctl_binary(), "--endpoints=" + leader.address, "plugin", *arguments], timeout=60).stdout
 
         def activate():
-            plugin("push", recipe / "plugins/feed", ROOT / "plugins/change-feed", "--bindings", bindings)
+            plugin("push", recipe / "plugins/feed", without_tests("change-feed", tmp_path), "--bindings", bindings)
             return int(re.search(r"after revision (\d+)", plugin("activate")).group(1))
 
         bindings.write_text(
@@ -58,7 +59,7 @@ def test_a_leader_that_missed_the_time_when_a_feed_was_on_loses_no_change(tmp_pa
         def switch(mode):
             bindings.write_text('[[plugin]]\nname = "change-feed"\nmode = "%s"\nmatch.leader = true\nconfig.url = "%s"\n'
                                 % (mode, hook.url))
-            for arguments in (["push", ROOT / "plugins/change-feed", "--bindings", bindings], ["activate"]):
+            for arguments in (["push", without_tests("change-feed", tmp_path), "--bindings", bindings], ["activate"]):
                 run([moonctl_binary(), "--endpoints=" + leader.address, "plugin", *arguments], timeout=60)
 
         absent.kill()

@@ -110,8 +110,7 @@ def test_a_rejection_delays_and_loses_nothing(feed):
     with feed.client() as client:
         client.put(b"/closed", b"")
         keys = [b"/shop/%04d" % number for number in range(5_000)]
-        for call in [client.future("KV.Put", key=key, value=b"x" * 5_000) for key in keys]:
-            call.result()
+        client.put_all((key, b"x" * 5_000) for key in keys)
         text = eventually(lambda: "behind: the sink is closed" in verbose(feed) and verbose(feed))
         assert re.search(r"feed feed: \d+ revisions and \d+ s behind", text)
         # The feed hears of a write after its client.

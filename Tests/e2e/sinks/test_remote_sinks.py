@@ -20,6 +20,7 @@ from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from feeds import Writer, verbose
 from harness import ROOT, Server, eventually, put_op
+from live_files import lines_in
 from plugin_files import reload
 from receivers import Syslog, Webhook
 from remote_sinks import configure, started
@@ -278,7 +279,7 @@ def test_the_audit_log_goes_to_a_webhook_and_to_syslog(tmp_path, binary):
         assert member.terminate() == 0
         for records in ([event["data"] for event in hook.events],
                         [json.loads(message[message.index("{"):]) for message in syslog.messages],
-                        [json.loads(line) for line in (member.data / "sinks/audit/audit.jsonl").read_text().splitlines()]):
+                        [json.loads(line) for line in lines_in(member.data / "sinks/audit", "audit.jsonl")]):
             puts = [record for record in records if record["rpc"] == "put"]
             assert sorted(record["ops"][0]["key"] for record in puts) == sorted(keys * 2)
             assert {record["stage"] for record in puts} == {"decided", "completed"}

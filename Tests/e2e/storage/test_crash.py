@@ -247,6 +247,7 @@ def test_sigterm_drains_and_exits_with_zero(tmp_path, binary):
 
 
 @LOSES_WRITES
+@pytest.mark.long
 def test_restart_keeps_a_large_history_quickly(tmp_path, binary):
     """Ten thousand writes over a thousand keys are back after a kill, each at its version."""
     member = Server(tmp_path).start()

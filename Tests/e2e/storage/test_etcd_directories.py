@@ -11,8 +11,8 @@ import pytest
 
 import accounts
 from etcd_directories import ETCD, swap
-from harness import ETCDCTL_34, SERVER_BINARY, _etcd_distro, eventually, failure, moonctl_binary, run, run_to_end
-from swapping import members, start
+from harness import ETCDCTL_34, SERVER_BINARY, _etcd_distro, eventually, failure, moonctl_binary, run, run_to_end, start_all
+from swapping import members
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 ETCDCTL, ETCDUTL = (shutil.which(name, path=Path(ETCD).parent) or _etcd_distro(name) for name in ("etcdctl", "etcdutl"))
@@ -41,7 +41,7 @@ def files(directory):
 def backup(tmp_path_factory, binary):
     """A snapshot of etcd, and its contents."""
     directory = tmp_path_factory.mktemp("backup")
-    old, = start(members(directory, 1, ETCD))
+    old, = start_all(members(directory, 1, ETCD))
     with old.client() as client:
         for number in range(20):
             client.put(b"k%d" % (number % 7), b"%d" % number, lease=client.grant(1000).ID if number == 19 else 0)
@@ -66,7 +66,7 @@ def test_the_usual_start_line_serves_a_restored_directory(backup, tmp_path, tool
     group = members(tmp_path, count)
     for member in group:
         restore(file, member, tool=tool)
-    start(group)
+    start_all(group)
     assert [pairs(member) for member in group] == [contents] * count
     with group[-1].client() as client:
         revision = client.put(b"new").header.revision
@@ -74,7 +74,7 @@ def test_the_usual_start_line_serves_a_restored_directory(backup, tmp_path, tool
     assert revision == contents[0] + 1
     for member in group:
         member.kill()
-    assert len({hash_of(member, revision) for member in start(group)}) == 1
+    assert len({hash_of(member, revision) for member in start_all(group)}) == 1
 
 
 def test_a_restore_with_default_flags_serves_under_another_name(backup, tmp_path):
@@ -105,7 +105,7 @@ def test_the_log_of_etcd_may_be_in_another_directory(backup, tmp_path):
 
 
 def test_policies_survive_a_restore_by_etcdutl(tmp_path, binary):
-    member, = start(members(tmp_path, 1))
+    member, = start_all(members(tmp_path, 1))
     (tmp_path / "freeze").mkdir()
     (tmp_path / "freeze/plugin.toml").write_text('name = "freeze"\nversion = "1.0.0"\napi = "1"\nhooks = ["admit_validate"]\n')
     (tmp_path / "freeze/init.lua").write_text('return { admit_validate = function() return false, "frozen" end }')
@@ -137,7 +137,7 @@ def test_an_interrupted_import_ends_at_the_next_start(backup, tmp_path, step):
 
 
 def test_a_directory_on_which_etcd_has_run_is_imported_only_on_request(tmp_path, binary):
-    member, = start(members(tmp_path, 1, ETCD))
+    member, = start_all(members(tmp_path, 1, ETCD))
     with member.client() as client:
         client.put(b"k", b"v")
     contents, identity = pairs(member), member.status().header
@@ -166,7 +166,7 @@ def test_each_member_of_a_killed_cluster_imports_its_own_directory(tmp_path, bin
     group = members(tmp_path, 3, program)
     for member in group:
         member.flags = ["--backend-batch-interval", "2s"]
-    behind, *others = start(group)
+    behind, *others = start_all(group)
     behind.terminate()
     with others[0].wait_ready().client() as client:
         for number in range(300):
@@ -177,8 +177,8 @@ def test_each_member_of_a_killed_cluster_imports_its_own_directory(tmp_path, bin
 
     for member in group:
         swap(member)
-    start([behind, others[1]])
-    start([others[0]])
+    start_all([behind, others[1]])
+    start_all([others[0]])
     assert [pairs(member) for member in group] == [contents] * 3
     assert len({hash_of(member, contents[0]) for member in group}) == 1
 
@@ -194,7 +194,7 @@ def test_members_that_a_restore_by_etcd_3_4_left_in_the_database_are_not_importe
 
 def test_a_rolling_change_of_the_program_loses_no_write(tmp_path, binary):
     """etcd continues without the first member. The second one brings these writes along."""
-    first, second, third = group = start(members(tmp_path, 3, ETCD))
+    first, second, third = group = start_all(members(tmp_path, 3, ETCD))
     first.terminate()
     swap(first)
     first.spawn().says("imported a data directory")
@@ -220,7 +220,7 @@ def test_requests_that_etcd_denied_stay_denied(tmp_path, binary, count):
     for member in group:
         # The database is then up to date, except for the denied requests.
         member.flags = ["--backend-batch-limit", "1", *accounts.FLAGS]
-    start(group)
+    start_all(group)
     with group[0].client() as root:
         accounts.add_user(root, "ann", (accounts.BOTH, b"own"))
         accounts.switch_on(root).put(b"secret", b"kept")
@@ -234,7 +234,7 @@ def test_requests_that_etcd_denied_stay_denied(tmp_path, binary, count):
     for member in group:
         member.kill()
         swap(member)
-    for member in start(group):
+    for member in start_all(group):
         with accounts.sign_in_again(member.client()) as root:
             assert [kv.key for kv in root.range(b"\0", b"\0").kvs] == [b"secret"]
             assert root.call("Auth.UserGet", name="ann").roles == ["ann"]
@@ -251,7 +251,7 @@ def test_an_accidental_start_of_etcd_does_no_harm(backup, tmp_path):
 
 
 def test_a_write_that_no_quorum_had_is_dropped(tmp_path, binary):
-    group = start(members(tmp_path, 3, ETCD))
+    group = start_all(members(tmp_path, 3, ETCD))
     leader = next(member for member in group if (status := member.status()).leader == status.header.member_id)
     others = [member for member in group if member is not leader]
     for member in others:
@@ -261,6 +261,6 @@ def test_a_write_that_no_quorum_had_is_dropped(tmp_path, binary):
     leader.kill()
     for member in group:
         swap(member)
-    with start(others)[0].client() as client:
+    with start_all(others)[0].client() as client:
         client.put(b"later")
     assert pairs(leader.start()) == pairs(others[0]) and len(pairs(leader)[1]) == 1

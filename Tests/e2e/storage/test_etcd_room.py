@@ -60,7 +60,7 @@ def test_an_import_names_the_quota_that_it_needs(tmp_path, binary, count):
             client.put(b"new%d" % number, POD)
 
 
-@pytest.mark.parametrize("size, count", [(300, 3000), (1500, 700), (2500, 400), (5000, 200)])
+@pytest.mark.parametrize("size, count", [pytest.param(300, 3000, marks=pytest.mark.long), (1500, 700), (2500, 400), (5000, 200)])
 def test_the_computed_size_is_the_real_one(tmp_path, binary, size, count):
     member = swap(filled(tmp_path, count, os.urandom(size)), "--quota-backend-bytes", "1MiB")
     computed = int(re.search(r"about (\d+) in Moonraft", run_to_end(member)[1])[1])

@@ -140,9 +140,7 @@ def test_three_members_start_from_one_file(tmp_path):
     cluster = ",".join("%s=http://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
     for member in members:
         offline("restore", path, *flags_for(member, cluster))
-        make = member.command
-        member.command = lambda make=make: [
-            cluster if before == "--initial-cluster" else word for before, word in zip([""] + make(), make())]
+        member.initial_members = members
     for member in members:
         member.spawn()
     for member in members:

@@ -8,9 +8,9 @@ import shutil
 import pytest
 
 from etcd_directories import ETCD, swap
-from harness import failure
+from harness import failure, start_all
 from mistakes import QUICK_ELECTIONS, Operator, alarms, commands, corrupt, read, says, until, write
-from swapping import members, start
+from swapping import members
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 RIGHT, WRONG = b"the-acknowledged-value", b"the-acknowledged-valud"
@@ -21,7 +21,7 @@ def etcd(tmp_path):
     group = members(tmp_path, 3, ETCD)
     for member in group:
         member.flags = QUICK_ELECTIONS
-    return start(group)
+    return start_all(group)
 
 
 def switch(member):
@@ -31,6 +31,7 @@ def switch(member):
     return member.spawn()
 
 
+@pytest.mark.long
 def test_one_wrong_copy_and_its_copy_do_not_outvote_the_right_one(etcd, tmp_path):
     first, second, third = etcd
     ids = [member.status().header.member_id for member in etcd]

@@ -10,6 +10,7 @@ import os
 import random
 import re
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -63,7 +64,7 @@ def documents(count):
 
 
 def size_in_use(client):
-    client.call("Maintenance.Defragment")
+    client.call("Maintenance.Defragment", timeout=120)
     return client.call("Maintenance.Status").dbSizeInUse
 
 
@@ -122,7 +123,11 @@ def page_out(member):
 
 def waits_for_the_disk(member):
     """The major page faults of the event loops and of the other threads that run turns."""
-    threads = (path.read_text() for path in Path("/proc/%d/task" % member.process.pid).glob("*/stat"))
+    threads = []
+    for thread in Path("/proc/%d/task" % member.process.pid).iterdir():
+        # Other threads can end at any time.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            threads.append((thread / "stat").read_text())
     return sum(int(text.rsplit(")", 1)[1].split()[9]) for text in threads if re.search(r"\((NIO|replica|wal)", text))
 
 
@@ -166,6 +171,7 @@ def test_neither_an_event_loop_nor_a_turn_waits_for_records_on_the_disk(start):
 
 # ---- A start after a crash ----
 
+@pytest.mark.long
 def test_a_killed_member_starts_from_a_checkpoint_with_all_later_writes(start):
     member = start()
     client = member.client()

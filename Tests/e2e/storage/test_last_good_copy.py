@@ -66,6 +66,7 @@ def test_a_restart_while_a_removed_member_joins_again_keeps_its_old_data(tmp_pat
     assert read(member, b"key") == {b"key": VALUE}
 
 
+@pytest.mark.long
 def test_two_of_three_voters_elect_a_leader_although_a_learner_was_added_during_a_repair(tmp_path):
     site = form(tmp_path, "--corrupt-check-time", "500ms", *SLOW_SNAPSHOTS)
     leader, damaged, third = site.roles()

@@ -268,7 +268,7 @@ def test_a_certificate_alone_names_the_user_of_a_migration(tmp_path):
     identity = authority.issue("root")
     flags = ["--client-cert-auth", "--trusted-ca-file", authority.path("ca.crt")]
     old, new = (SecureServer(tmp_path / name, authority, flags, identity) for name in ("old", "new"))
-    old.command = lambda: [etcd_snapshots.ETCD, *Server.command(old)[1:]]
+    old.program = etcd_snapshots.ETCD
     for server in (old, new):
         server.directory.mkdir()
         server.start()
@@ -361,8 +361,7 @@ def test_three_members_one_of_which_fails(tmp_path, cluster):
     old = etcd(tmp_path / "old").start()
     with old.client() as client:
         fill(client)
-        for number in range(2000):
-            client.put(b"more/%d" % number, b"x" * 2000)
+        client.put_all((b"more/%d" % number, b"x" * 2000) for number in range(2000))
         expected = everything(client)
     endpoints = ",".join(member.address for member in cluster.list())
     leader = cluster.wait_leader()
@@ -733,22 +732,17 @@ def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):
 def secure_etcd(tmp_path, authority):
     """Three members of etcd that speak TLS, and a function that makes a client."""
     certificate, key = authority.issue("etcd", "serverAuth,clientAuth", HOSTS)
-    members = [Server(tmp_path / name, name, flags=[]) for name in ("e1", "e2", "e3")]
-    initial = ",".join("%s=https://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
+    members = [Server(tmp_path / name, name, program=etcd_snapshots.ETCD) for name in ("e1", "e2", "e3")]
     for member in members:
         member.directory.mkdir()
-        peer = "https://127.0.0.1:%d" % member.peer_port
-        member.url = "https://" + member.address
-        member.command = lambda member=member, peer=peer: [
-            etcd_snapshots.ETCD, "--name", member.name, "--data-dir", str(member.data), "--log-level", "error",
-            "--listen-client-urls", member.url, "--advertise-client-urls", member.url,
-            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", initial,
+        member.url, member.peer_scheme, member.initial_members = "https://" + member.address, "https", members
+        member.flags = [
+            "--log-level", "error",
             "--cert-file", certificate, "--key-file", key,
             "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority.path("ca.crt"),
             "--peer-client-cert-auth"]
         member.client = lambda member=member: SecureClient(member.address, authority)
-        member.spawn()
-    return members
+    return [member.spawn() for member in members]
 
 
 def test_an_unknown_authority_of_etcd_is_reported_with_the_flag_for_it(tmp_path):

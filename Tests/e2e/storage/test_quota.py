@@ -87,6 +87,7 @@ def test_a_disarm_without_free_space_brings_the_alarm_back(tmp_path):
         eventually(lambda: "NOSPACE" in alarms(cluster))
 
 
+@pytest.mark.long
 def test_writes_that_waited_together_do_not_all_take_the_same_space(tmp_path):
     with full_cluster(tmp_path, ["--backend-batch-interval", "2500ms"]) as cluster:
         free_space(cluster, tmp_path)
@@ -97,7 +98,8 @@ def test_writes_that_waited_together_do_not_all_take_the_same_space(tmp_path):
         assert slow.prefix(b"burst/", count_only=True).count * len(LARGE) < QUOTA * 1.25
 
 
-@pytest.mark.parametrize("size", [1_000_000, pytest.param(2100, marks=pytest.mark.long), 20_000])
+@pytest.mark.parametrize("size", [1_000_000, pytest.param(2100, marks=pytest.mark.long),
+                                  pytest.param(20_000, marks=pytest.mark.long)])
 def test_concurrent_writes_through_all_members_exceed_the_quota_by_at_most_a_quarter(tmp_path, size):
     """Each member gets more than the quota at once, and one of them lags. A value of 2,100 bytes takes a whole page."""
     with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:

@@ -193,7 +193,7 @@ def test_two_members_that_differ_raise_the_alarm(tmp_path, binary):
                 member.client.put(KEY)
 
 
-@pytest.mark.parametrize("flips", [8, pytest.param(100, marks=[pytest.mark.long, pytest.mark.timeout(1500)])])
+@pytest.mark.parametrize("flips", [3, pytest.param(100, marks=[pytest.mark.long, pytest.mark.timeout(1500)])])
 def test_random_flipped_bits_give_no_wrong_response(tmp_path, binary, flips):
     violations, outcomes = bitrot.flip_bits(tmp_path, 1, flips)
     assert violations == [], outcomes

@@ -139,9 +139,7 @@ class Side:
 
     def __init__(self, name, binary, directory, flags):
         self.name = name
-        self.server = harness.Server(directory, flags=flags)
-        make = self.server.command
-        self.server.command = lambda: [binary] + make()[1:]
+        self.server = harness.Server(directory, flags=flags, program=binary)
         self.client = None
 
     def start(self):
@@ -574,7 +572,7 @@ def play(seed, pair, generator, steps, rounds):
         except Difference as found:
             raise Difference("seed %d, round %s: %s" % (seed, name, found)) from None
         for side in pair.sides:
-            if not (side.server.alive() if callable(side.server.alive) else side.server.alive):
+            if not side.server.alive():
                 raise Difference("seed %d, round %s: %s ended\n%s" % (seed, name, side.name, side.server.tail()))
 
 

@@ -8,12 +8,14 @@ import urllib.request
 import grpc
 
 from harness import Client
+from live_files import complete_lines, contents
 
 
 def lines(data):
     """The feed's records, in the order in which they were written."""
-    files = sorted((data / "sinks").rglob("shop.jsonl.*")) + sorted((data / "sinks").rglob("shop.jsonl"))
-    return [json.loads(line) for file in files for line in file.read_text().split("\n")[:-1]]
+    files = contents(data / "sinks", "shop.jsonl*")
+    oldest_first = sorted(files, key=lambda path: path.name == "shop.jsonl")
+    return [json.loads(line) for path in oldest_first for line in complete_lines(files[path])]
 
 
 class Writer(threading.Thread):

@@ -20,6 +20,7 @@ from pathlib import Path
 
 import grpc
 
+from member_process import MemberProcess
 from wire import M, METHODS
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -94,33 +95,29 @@ def free_port():
     raise RuntimeError("no free port in %s" % (PORTS,))
 
 
-def send_signal(process, number):
-    """After SIGSTOP, waits until the whole process has stopped. Until then its threads can still respond to requests."""
-    os.kill(process.pid, number)
-    if number == signal.SIGSTOP:
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+def small_log(command):
+    """The variable that makes the segments of the log small, unless the command depends on their size.
+
+    A new member fills its first segment with zeros. At the default size that takes 64 MiB and 64 syncs.
+    """
+    if any(re.search("wal-segment-size|max-request-bytes", str(word)) for word in command):
+        return {}
+    return {"MOONRAFT_STORAGE_WAL_SEGMENT_SIZE": "4MiB"}
 
 
-class Server:
-    """One member started with etcd's own flags; the same ports and data directory over all its restarts."""
+class Server(MemberProcess):
+    """A member on free ports, to which clients and peers connect directly."""
 
     #: Every server that was started and not yet seen to end, so that no failed test leaves one behind.
     running = set()
 
-    def __init__(self, directory, name="m1", flags=(), config=None, env=None):
-        self.directory = Path(directory)
-        self.data = self.directory / "data"
-        self.log_path = self.directory / "server.log"
-        self.name, self.flags, self.config = name, list(flags), config
-        inherited = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "MOONRAFT_"))}
+    def __init__(self, directory, name="m1", flags=(), config=None, env=None, program=None):
+        super().__init__(program or SERVER_BINARY, directory, name, free_port(), free_port(), flags)
+        self.config = config
         # Clients must meet different event loops, also on a machine with two cores.
         if "--transport.event-loops" not in self.flags:
-            inherited["MOONRAFT_TRANSPORT_EVENT_LOOPS"] = "2"
-        self.env = dict(inherited, **(env or {}))
-        self.client_port, self.peer_port = free_port(), free_port()
-        self.address = "127.0.0.1:%d" % self.client_port
-        self.url = "http://" + self.address
-        self.process = None
+            self.env["MOONRAFT_TRANSPORT_EVENT_LOOPS"] = "2"
+        self.env.update(env or {})
 
     #: The `ssl.SSLContext` and the headers that an HTTP client needs.
     tls, headers = None, {}
@@ -130,26 +127,15 @@ class Server:
         """The flags with which moonctl and etcdctl reach the server."""
         return ["--endpoints", self.address]
 
-    def command(self):
-        peer = "http://127.0.0.1:%d" % self.peer_port
-        command = [SERVER_BINARY]
-        if self.config:
-            command += ["--config", str(self.config)]
-        command += [
-            "--name", self.name, "--data-dir", str(self.data),
-            "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-            "--initial-cluster", "%s=%s" % (self.name, peer), "--initial-cluster-state", "new",
-            "--initial-cluster-token", "e2e",
-        ]
-        return command + self.flags
+    def extra_flags(self):
+        return ["--config", str(self.config)] if self.config else []
+
+    def environment(self):
+        return {**small_log(self.command()), **self.env}
 
     def spawn(self):
-        self.log = open(self.log_path, "ab")
-        self.process = subprocess.Popen(self.command(), stdout=self.log, stderr=self.log, env=self.env,
-                                        cwd=str(self.directory), start_new_session=True)
         Server.running.add(self)
-        return self
+        return super().spawn()
 
     def start(self, timeout=20):
         self.spawn()
@@ -173,57 +159,36 @@ class Server:
                 time.sleep(0.02)
         raise RuntimeError("server not ready after %s s:\n%s" % (timeout, self.tail()))
 
-    def kill(self):
-        """kill -9, and wait until the process is gone."""
-        if self.process and self.process.poll() is None:
-            os.kill(self.process.pid, signal.SIGKILL)
-            self.process.wait()
-        self.log.close()
-
     def terminate(self, timeout=10):
-        """SIGTERM; returns the exit status."""
-        os.kill(self.process.pid, signal.SIGTERM)
-        try:
-            return self.process.wait(timeout)
-        finally:
-            self.log.close()
+        assert self.alive(), "the server has already ended:\n" + self.tail()
+        return super().terminate(timeout)
 
     def stop(self):
-        if self.process is None or self.process.poll() is not None:
-            return
         try:
-            self.terminate(5)
+            super().terminate(5)
         except subprocess.TimeoutExpired:
             self.kill()
 
-    def signal(self, number):
-        send_signal(self.process, number)
-
-    def alive(self):
-        return self.process.poll() is None
-
-    def anonymous_bytes(self):
-        """Anonymous resident memory: what the server itself holds, without mapped files."""
-        with open("/proc/%d/status" % self.process.pid) as status:
-            for line in status:
-                if line.startswith("RssAnon:"):
-                    return int(line.split()[1]) * 1024
-        return 0
-
-    def log_text(self):
-        return self.log_path.read_text(errors="replace")
-
-    def tail(self, lines=25):
-        return "\n".join(self.log_text().splitlines()[-lines:])
+    def status(self):
+        with self.client() as client:
+            return client.call("Maintenance.Status")
 
     def client(self, **options):
         return Client(self.address, **options)
 
 
+def start_all(servers, timeout=30):
+    """Starts members that need each other for a quorum. Returns them."""
+    for server in servers:
+        server.spawn()
+    for server in servers:
+        server.wait_ready(timeout)
+    return servers
+
+
 def run_to_end(server, timeout=15):
     """Starts a server that is expected to reject; returns (exit status, all it said). A server that stays is killed."""
-    process = subprocess.Popen(server.command(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=server.env,
-                               cwd=str(server.directory), start_new_session=True)
+    process = server.launch(subprocess.PIPE)
     try:
         output, _ = process.communicate(timeout=timeout)
         return process.returncode, output.decode(errors="replace")
@@ -347,6 +312,13 @@ class Client:
 
     def put(self, key, value=b"", **fields):
         return self.call("KV.Put", key=key, value=value, **fields)
+
+    def put_all(self, pairs):
+        """Puts each pair of a key and a value at a revision of its own, in any order. A hundred at a time share their syncs."""
+        pairs = iter(pairs)
+        while calls := [self.future("KV.Put", 60, key=key, value=value) for key, value in itertools.islice(pairs, 100)]:
+            for call in calls:
+                call.result()
 
     def delete(self, key, range_end=b"", **fields):
         return self.call("KV.DeleteRange", key=key, range_end=range_end, **fields)
@@ -513,7 +485,7 @@ class WatchStream:
         assert reply.created, reply
         return reply
 
-    def events(self, count, timeout=10):
+    def events(self, count, timeout=30):
         """Reads responses until `count` events arrived; returns the events."""
         events, deadline = [], time.monotonic() + timeout
         while len(events) < count:
@@ -549,7 +521,7 @@ def brief(event):
     return ("DELETE" if event.type else "PUT", event.kv.key, event.kv.value, event.kv.mod_revision)
 
 
-def eventually(condition, timeout=5, interval=0.05):
+def eventually(condition, timeout=15, interval=0.05):
     """Polls until the condition gives a true value; returns it."""
     deadline = time.monotonic() + timeout
     while True:

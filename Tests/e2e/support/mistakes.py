@@ -112,7 +112,6 @@ class Machine(Pod):
     def __init__(self, site, index):
         super().__init__(site, index)
         self.site, self.flags = site, QUICK_ELECTIONS + CHEAP_HASHES
-        self.peer_url = "https://%s:%d" % (self.host, site.ports["peer_port"])
         self.url = "http://%s:%d" % (self.host, self.metrics_port)
 
     def client(self):
@@ -125,13 +124,13 @@ class Machine(Pod):
         status = self.status()
         return status.leader == status.header.member_id
 
-    def state(self):
+    def serving_state(self):
         """The state that the gauge `moonraft_serving` shows."""
         return "".join(re.findall(r'^moonraft_serving\{state="(\w+)"\} 1$', self.page("/metrics")[1], re.MULTILINE))
 
     def serves_nobody(self, state, *texts):
         """Waits until /readyz has the texts, and checks that calls, gRPC health and the metrics agree."""
-        until(lambda: self.state() == state and all(text in self.page("/readyz")[1] for text in texts))
+        until(lambda: self.serving_state() == state and all(text in self.page("/readyz")[1] for text in texts))
         assert self.page("/readyz")[0] == 503 and self.page("/livez")[0] == 200
         for call, fields in [("KV.Range", {}), ("KV.Range", {"serializable": True}), ("KV.Put", {})]:
             with Client(self.address) as client:

@@ -56,7 +56,7 @@ class Prometheus:
 
     def __enter__(self):
         try:
-            eventually(lambda: self.value("count(up)"), 20)
+            eventually(lambda: self.value("count(up)"), 60)
             return self
         except BaseException:
             self.__exit__()

@@ -1,9 +1,16 @@
 """Writes plugins and their bindings for a member."""
 
 import json
+import shutil
 import signal
 
-from harness import eventually
+from harness import ROOT, eventually
+
+
+def without_tests(name, directory):
+    """Copies a bundled plugin without its tests, which would run at a push, and on every member at an activation."""
+    return shutil.copytree(ROOT / "plugins" / name, directory / "bundled" / name, ignore=shutil.ignore_patterns("*_test.lua"),
+                           dirs_exist_ok=True)
 
 
 def replace(path, text):

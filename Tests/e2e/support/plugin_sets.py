@@ -49,7 +49,11 @@ class Shared:
         return json.loads(self.ctl("list", "-w", "json", via=via).stdout)
 
 
+#: For a test of the commands, in which more members would only repeat the work of the first.
+ONE_MEMBER = pytest.mark.parametrize("shared", [1], indirect=True, ids=["one member"])
+
+
 @pytest.fixture
-def shared(tmp_path):
-    with Cluster(tmp_path, 3, FLAGS, token="sets") as made:
+def shared(request, tmp_path):
+    with Cluster(tmp_path, getattr(request, "param", 3), FLAGS, token="sets") as made:
         yield Shared(made.start(), tmp_path / "pushed")

@@ -33,8 +33,6 @@ trusted-ca-file = "{authority}/ca.crt"
 listen = ["http://127.0.1.{{index}}:{client_port}"]
 [metrics]
 listen = ["http://127.0.1.{{index}}:{metrics_port}"]
-[storage]
-wal-segment-size = "2MiB"
 [plugins]
 folder = "{root}/plugins"
 [[plugin]]
@@ -50,7 +48,12 @@ class Pod(Server):
         super().__init__(group.directory / ("m%d" % index), "m%d" % index, config=group.file)
         self.host, self.metrics_port = "127.0.1.%d" % index, group.ports["metrics_port"]
         self.address = "%s:%d" % (self.host, group.ports["client_port"])
+        self.peer_port = group.ports["peer_port"]
         group.authority.issue(self.name, "serverAuth,clientAuth", "IP:" + self.host)
+
+    @property
+    def peer_url(self):
+        return "https://%s:%d" % (self.host, self.peer_port)
 
     def command(self):
         return [SERVER_BINARY, "--config", str(self.config), self.name_flag, self.name, *self.flags]
@@ -75,10 +78,6 @@ class Pod(Server):
     def lose_volume(self):
         self.kill()
         shutil.rmtree(self.data)
-
-    def status(self):
-        with self.client() as client:
-            return client.call("Maintenance.Status")
 
 
 class Pods(list):

@@ -14,7 +14,7 @@ import grpc
 
 from accounts import FLAGS as CHEAP_HASHES, bearing, password, switch_on, token
 from certificates import Authority, SecureClient
-from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
+from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run, start_all
 from receivers import Webhook
 
 #: Every plugin evaluates requests to all keys, but rejects only below /policy/, which the main suites do not use.
@@ -62,24 +62,23 @@ class ProductionMember(Server):
     def __init__(self, production, name, flags):
         directory = production.directory / name
         directory.mkdir(parents=True)
-        super().__init__(directory, name=name, flags=flags)
+        super().__init__(directory, name=name, flags=flags, program=production.release.server)
         self.production = production
-        self.url, self.peer_url = "https://" + self.address, "https://127.0.0.1:%d" % self.peer_port
+        self.url, self.peer_scheme = "https://" + self.address, "https"
         self.tls = production.tls
         self.certificate = production.authority.server(name)
-        self.binary = production.release.server
         self._token = None
 
-    def command(self):
+    def environment(self):
+        """The log has segments of the default size."""
+        return self.env
+
+    def extra_flags(self):
         (certificate, key), authority = self.certificate, self.production.authority.path("ca.crt")
         return [
-            str(self.binary), "--name", self.name, "--data-dir", str(self.data),
-            "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-            "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
-            "--initial-cluster", ",".join("%s=%s" % (m.name, m.peer_url) for m in self.production.members),
             "--cert-file", certificate, "--key-file", key, "--trusted-ca-file", authority, "--client-cert-auth",
             "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority,
-            "--peer-client-cert-auth", *CHEAP_HASHES, *self.flags]
+            "--peer-client-cert-auth", *CHEAP_HASHES]
 
     def stranger(self):
         """A client with a certificate and without a login."""
@@ -117,8 +116,7 @@ class ProductionMember(Server):
         return self
 
     def is_leader(self):
-        with self.client() as client:
-            status = client.call("Maintenance.Status")
+        status = self.status()
         return status.leader == status.header.member_id
 
 
@@ -134,22 +132,20 @@ class Production:
         self.tls.load_cert_chain(*self.identity)
         self.changes = Webhook()
         self.members = [ProductionMember(self, name, flags) for name in ("m1", "m2", "m3")]
+        for member in self.members:
+            member.initial_members = self.members
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         for member in self.members:
-            if member.process:
-                member.kill()
+            member.kill()
         self.changes.close()
 
     def spawn(self):
         """Starts the members with the data that they have."""
-        for member in self.members:
-            member.spawn()
-        for member in self.members:
-            member.wait_ready()
+        start_all(self.members, 40)
         return self
 
     def start(self, bindings=BINDINGS):

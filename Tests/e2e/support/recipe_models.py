@@ -10,6 +10,7 @@ from datetime import datetime
 from zoneinfo import ZoneInfo
 
 from harness import compare, delete_op, eventually, failure, put_op, txn_op
+from live_files import contents
 from procedures import call
 
 BRIEF, MEDIUM, LASTING = 2, 50, 3600
@@ -361,8 +362,7 @@ class Secrets(Model):
 
     def ends(self, run):
         for member in run.cluster.list():
-            files = [file for file in (member.data / "sinks").rglob("*") if file.is_file()]
-            assert not [file for file in files if b"correct horse" in file.read_bytes()]
+            assert not [path for path, content in contents(member.data / "sinks").items() if b"correct horse" in content]
             assert "correct horse" not in member.log_text()
 
 

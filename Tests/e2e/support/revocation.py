@@ -140,7 +140,7 @@ def make_whole(cluster):
     for member in cluster.list():
         if member.frozen:
             member.wake()
-        if not member.alive:
+        if not member.alive():
             member.spawn()
     for member in cluster.list():
         sign_in_again(member.client)

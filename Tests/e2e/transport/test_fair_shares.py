@@ -8,6 +8,7 @@ measuring latencies; Benchmarks/neighbours.py measures those.
 import base64
 import itertools
 import os
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -201,9 +202,18 @@ def test_the_gateway_sends_large_ranges_and_transactions_in_parts(member):
 
 # ---- Shares ----
 
+def large_puts_at_once(member, client, count):
+    """The member is paused meanwhile. Otherwise it could keep up with a slow client, and no queue would form."""
+    member.signal(signal.SIGSTOP)
+    try:
+        return [client.future("KV.Put", timeout=PATIENCE, key=b"/noisy", value=MEGABYTE) for _ in range(count)]
+    finally:
+        member.signal(signal.SIGCONT)
+
+
 def test_large_puts_beyond_the_memory_budget_wait_and_a_small_one_passes_them(member, noisy, steady):
     # A put that waits holds its first window of 64 KiB. With this budget, a client may hold 42 of them.
-    puts = [noisy.future("KV.Put", timeout=PATIENCE, key=b"/noisy", value=MEGABYTE) for _ in range(40)]
+    puts = large_puts_at_once(member, noisy, 40)
     puts[0].result()
     passed = steady.put(b"/steady").header.revision
     revisions = [put.result().header.revision for put in puts]
@@ -213,7 +223,7 @@ def test_large_puts_beyond_the_memory_budget_wait_and_a_small_one_passes_them(me
 
 def test_the_client_that_fills_the_memory_is_rejected_and_the_others_are_served(member, noisy, steady):
     lease = noisy.grant(60).ID
-    puts = [noisy.future("KV.Put", timeout=PATIENCE, key=b"/noisy", value=MEGABYTE) for _ in range(200)]
+    puts = large_puts_at_once(member, noisy, 200)
     eventually(lambda: any(put.done() and put.exception() for put in puts), PATIENCE)
     steady.put(b"/steady", MEGABYTE)
     noisy.revoke(lease)

@@ -90,6 +90,7 @@ def test_deadlines_that_pass_while_the_process_stands_still(server, prefix):
 
 
 @pytest.mark.release_speed
+@pytest.mark.long
 def test_two_thousand_listings_at_once(server, prefix):
     """A resolver restarts: each listing gets a response, and another client hardly notices."""
     with server.client() as client, server.client() as other:

@@ -18,7 +18,7 @@ import pytest
 
 from certificates import HOSTS, Authority
 from clusters import settled
-from harness import IS_ETCD, SERVER_BINARY, Client, Server, eventually
+from harness import IS_ETCD, Client, Server, eventually, start_all
 
 
 class Member(Server):
@@ -29,11 +29,10 @@ class Member(Server):
         self.authority = authority
         self.certificate, self.key = self.directory / "peer.crt", self.directory / "peer.key"
         self.has_certificates, self.is_secure = False, False
-        self.others, self.state, self.more = [], "new", []
 
     @property
-    def peer_url(self):
-        return "%s://127.0.0.1:%d" % ("https" if self.is_secure else "http", self.peer_port)
+    def peer_scheme(self):
+        return "https" if self.is_secure else "http"
 
     def show(self, identity):
         """Replaces the member's certificate and its key."""
@@ -41,21 +40,14 @@ class Member(Server):
             shutil.copy(source, str(target) + ".new")
             (target.parent / (target.name + ".new")).rename(target)
 
-    def command(self):
-        cluster = ",".join("%s=%s" % (m.name, m.peer_url) for m in [self] + self.others)
-        command = [
-            SERVER_BINARY, "--name", self.name, "--data-dir", str(self.data), "--listen-client-urls", self.url,
-            "--advertise-client-urls", self.url, "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls",
-            self.peer_url, "--initial-cluster", cluster, "--initial-cluster-state", self.state,
-            "--initial-cluster-token", "peer-tls"]
-        if self.has_certificates:
-            command += ["--peer-cert-file", str(self.certificate), "--peer-key-file", str(self.key),
-                        "--peer-trusted-ca-file", self.authority.path("ca.crt"), "--peer-client-cert-auth"]
-        return command + self.more
+    def extra_flags(self):
+        if not self.has_certificates:
+            return []
+        return ["--peer-cert-file", str(self.certificate), "--peer-key-file", str(self.key),
+                "--peer-trusted-ca-file", self.authority.path("ca.crt"), "--peer-client-cert-auth"]
 
     def id(self):
-        with self.client() as client:
-            return client.call("Maintenance.Status").header.member_id
+        return self.status().header.member_id
 
     def connections(self):
         """How many other members this one reaches."""
@@ -109,15 +101,12 @@ def make(directory, authority, size=3):
         member.directory.mkdir()
         if authority:
             member.show(identity(authority, member.name))
-        member.others = [other for other in members if other is not member]
+        member.initial_members = members
     return members
 
 
 def start(members):
-    for member in members:
-        member.spawn()
-    for member in members:
-        member.wait_ready()
+    start_all(members)
     assert eventually(lambda: all(m.is_in_touch(len(members) - 1) for m in members), 15)
 
 
@@ -175,7 +164,7 @@ def test_a_running_cluster_changes_to_tls(tmp_path, binary):
 def test_members_make_certificates_for_themselves(tmp_path, binary):
     members = make(tmp_path, None, size=2)
     for member in members:
-        member.is_secure, member.more = True, ["--peer-auto-tls"]
+        member.is_secure, member.flags = True, ["--peer-auto-tls"]
     try:
         start(members)
         assert all(speaks_tls(member) for member in members)
@@ -199,9 +188,9 @@ def secure(tmp_path_factory, authority, binary):
     members = make(tmp_path_factory.mktemp("secure"), authority)
     for member in members:
         member.has_certificates = member.is_secure = True
-        member.more = ["--peer-crl-file", authority.revocations()]
+        member.flags = ["--peer-crl-file", authority.revocations()]
         if not IS_ETCD:         # 3.5.1 takes only one name
-            member.more += ["--peer-cert-allowed-cn", "m1,m2,m3"]
+            member.flags += ["--peer-cert-allowed-cn", "m1,m2,m3"]
     start(members)
     yield members
     for member in members:
@@ -273,12 +262,13 @@ def test_a_client_certificate_may_have_only_a_name_of_its_address(tmp_path, auth
     for member in members:
         certificate, key = authority.issue(member.name + "-client", "clientAuth", "DNS:localhost")
         member.has_certificates = member.is_secure = True
-        member.more = ["--peer-client-cert-file", str(certificate), "--peer-client-key-file", str(key)]
+        member.flags = ["--peer-client-cert-file", str(certificate), "--peer-client-key-file", str(key)]
     start(members)
     for member in members:
         member.stop()
 
 
+@pytest.mark.long
 def test_a_new_member_joins_and_gets_its_data_by_tls(secure, authority, tmp_path):
     """It looks up the cluster, and the leader sends it a snapshot. Meanwhile nobody loses the leader."""
     one = secure[0]
@@ -290,9 +280,9 @@ def test_a_new_member_joins_and_gets_its_data_by_tls(secure, authority, tmp_path
         new = Member(tmp_path, "m4", authority)
         new.show(identity(authority, "m1"))       # the name in a certificate need not be the member's
         new.has_certificates = new.is_secure = True
-        new.more = list(one.more)
+        new.flags = list(one.flags)
         added = settled(client.call, "Cluster.MemberAdd", peerURLs=[new.peer_url], isLearner=True)
-        new.others, new.state = secure, "existing"
+        new.initial_members, new.state = [*secure, new], "existing"
         new.spawn()
         try:
             def has_data():

@@ -18,6 +18,7 @@ import pytest
 from certificates import Authority, SecureServer
 from curl import curl
 from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Server, eventually, free_port, run, run_to_end
+from live_files import complete_lines
 
 moonraft = pytest.mark.moonraft
 
@@ -51,7 +52,7 @@ def alice(authority):
 
 def refusals(server, reason):
     """Log records about refused connections with this reason."""
-    records = [json.loads(line) for line in server.log_text().splitlines() if line.startswith("{")]
+    records = [json.loads(line) for line in complete_lines(server.log_path.read_bytes()) if line.startswith("{")]
     return [r for r in records if r["msg"] == "refused a client connection" and r["reason"] == reason]
 
 
