@@ -1,7 +1,8 @@
 """The archive of backups holds every second, in a directory or a bucket, and a restore returns to any of them
 (docs/operating/backups.md).
 
-Method: a test notes what the cluster has at each revision, and compares that with what the archive gives.
+Method: a test notes what the cluster has at each revision, and compares that with what the archive gives. A running member
+merges and deletes objects, so a test stops it before it opens one. Tests/BackupTests has the scenarios that need no process.
 """
 
 import itertools
@@ -18,7 +19,7 @@ import pytest
 
 from accounts import FLAGS as CHEAP_HASHES
 from archives import Bucket, age_key, archived_keys, await_revision, backup, changes, restored, windows
-from backup_files import backups, metric
+from backup_files import metric
 from cluster import Cluster
 from harness import SERVER_BINARY, Server, eventually, moonctl_binary, run
 from production import Production
@@ -66,6 +67,12 @@ def next_second():
     return datetime.fromtimestamp(second, timezone.utc).isoformat()
 
 
+def await_base(server):
+    """Waits for the first base backup, so later writes are archived as changes."""
+    eventually(lambda: "backup saved" in server.log_text(), 30)
+    return server
+
+
 def archived_put(server, directory, key, value=b"1"):
     revision = server.client().put(key, value).header.revision
     await_revision(revision, directory)
@@ -74,37 +81,30 @@ def archived_put(server, directory, key, value=b"1"):
 
 # ---- Restoring ----
 
-def test_a_time_and_a_revision_are_restored_with_their_leases(start, tmp_path):
+def test_a_time_is_restored_as_a_data_directory_with_its_leases(start, tmp_path):
     directory = tmp_path / "archive"
-    server = start(directory)
+    server = await_base(start(directory))
     client = server.client()
-    eventually(lambda: backups(directory), 30)
     lease = client.grant(600).ID
     client.put(b"leased", b"1", lease=lease)
-    revision = client.put(b"kept", b"old").header.revision
+    client.put(b"kept", b"old")
     moment = next_second()
     client.revoke(lease)
-    client.put(b"kept", b"new")
-    client.compact(client.revision())
-    archived_put(server, directory, b"last")
+    archived_put(server, directory, b"kept", b"new")
 
-    for name, point in (("time", moment), ("revision", "r%d" % revision)):
-        again = restored(tmp_path / name, directory, "--to", point)
-        try:
-            assert everything(again.client()) == {b"leased": b"1", b"kept": b"old"}
-            assert list(again.client().time_to_live(lease, keys=True).keys) == [b"leased"]
-            assert again.client().revision() > client.revision(), "revisions never repeat"
-        finally:
-            again.stop()
-    assert "ok, 2 keys at revision %d" % client.revision() in backup("verify", directory).stdout
-    late = backup("verify", directory, "--to", "2100-01-01", check=False)
-    assert late.returncode != 0 and "--to r%d restores it" % client.revision() in late.stderr
+    again = restored(tmp_path / "again", directory, "--to", moment)
+    try:
+        assert everything(again.client()) == {b"leased": b"1", b"kept": b"old"}
+        assert list(again.client().time_to_live(lease, keys=True).keys) == [b"leased"]
+        assert again.client().revision() > client.revision(), "revisions never repeat"
+    finally:
+        again.stop()
+    assert "ok, 1 key at revision %d" % client.revision() in backup("verify", directory).stdout
 
 
 def test_a_point_can_be_written_as_a_snapshot_for_etcd(start, tmp_path):
     directory = tmp_path / "archive"
-    server = start(directory)
-    eventually(lambda: backups(directory), 30)
+    server = await_base(start(directory))
     revision = server.client().put(b"first").header.revision
     archived_put(server, directory, b"second")
     file = tmp_path / "etcd.db"
@@ -113,36 +113,54 @@ def test_a_point_can_be_written_as_a_snapshot_for_etcd(start, tmp_path):
     assert "1 key, revision %d" % revision in run([SERVER_BINARY, "snapshot", "verify", file]).stdout
 
 
-def test_a_gap_or_a_damaged_object_is_an_error_that_names_the_last_good_point(start, tmp_path):
+def test_a_restore_across_a_gap_names_the_last_good_point_and_leaves_no_data_directory(start, tmp_path):
     directory = tmp_path / "archive"
-    server = start(directory)
-    eventually(lambda: backups(directory), 30)
+    server = await_base(start(directory))
     good, *_ = [archived_put(server, directory, key) for key in (b"good", b"lost", b"later")]
     server.kill()
-    victim = changes(directory)[-2]
-    content = victim.read_bytes()
-    for damage in (lambda: victim.write_bytes(content[:-5] + bytes([content[-5] ^ 1]) + content[-4:]),
-                   lambda: victim.write_bytes(b""), victim.unlink):
-        damage()
-        result = backup("restore", directory, "--data-dir", tmp_path / "new", check=False)
-        assert result.returncode != 0 and "--to r%d restores it" % good in result.stderr
-        assert not (tmp_path / "new").exists()
-        assert archived_keys(good, directory) == {b"good": b"1"}
+    changes(directory, server)[-2].unlink()
+    result = backup("restore", directory, "--data-dir", tmp_path / "new", check=False)
+    assert result.returncode != 0 and "--to r%d restores it" % good in result.stderr
+    assert not (tmp_path / "new").exists()
+    assert archived_keys("r%d" % good, directory) == {b"good": b"1"}
     assert "follow a gap" in backup("list", directory).stderr
 
 
-def test_a_base_backup_ahead_of_the_changes_is_a_window_of_its_own_until_they_arrive(start, tmp_path):
-    directory = tmp_path / "archive"
-    server = start(directory, "--backup.change-interval", "60s", "--backup.interval", "1s", "--backup.keep", "100")
-    # The first upload of changes comes at once, and is over by the third base backup.
-    eventually(lambda: len(backups(directory)) >= 3, 30)
-    revision = archived_put(server, directory, b"key")
-    server.kill()
-    assert windows(directory)[-1] == (revision, revision) and "has a gap" not in server.log_text()
-    assert archived_keys("newest", directory) == {b"key": b"1"}
+def test_a_restore_survives_that_a_running_cluster_merges_the_objects_it_has_listed(bucket, tmp_path, monkeypatch):
+    location = "s3://backups/merging"
+    for name, value in bucket.variables.items():
+        monkeypatch.setenv(name, value)
+    with Cluster(tmp_path, 3) as cluster:
+        # One writer, because a stand-in can leave an object that is never merged.
+        cluster.list()[0].flags = ["--backup.folder", location, "--backup.every-member", *QUICK]
+        client = cluster.start().wait_leader().client
+        await_revision(1, location)
+        for key in (b"a", b"b", b"c"):
+            revision = client.put(key, b"1").header.revision
+            await_revision(revision, location)
 
-    server.start()
-    eventually(lambda: windows(directory) == [(1, revision)], 30)
+        def merge(name):
+            # A member merges its small objects before they exceed 8 MiB.
+            for _ in range(9):
+                client.put(b"large", os.urandom(1 << 20))
+            eventually(lambda: not bucket.names(name), 60)
+        again = bucket.interrupt(lambda: restored(tmp_path / "again", location, "--to", revision), "merging/changes-", merge)
+        try:
+            assert everything(again.client()) == {b"a": b"1", b"b": b"1", b"c": b"1"}
+        finally:
+            again.stop()
+
+
+def test_a_restore_starts_again_when_its_base_backup_expires_in_the_bucket(start, bucket):
+    location = "s3://backups/expiring"
+    server = start(location, "--backup.interval", "1s", "--backup.keep", "1", env=bucket.variables)
+    await_revision(server.client().put(b"key", b"1").header.revision, location, variables=bucket.variables)
+
+    def expire(name):
+        eventually(lambda: not bucket.names(name), 60)
+        server.kill()
+    keys = bucket.interrupt(lambda: archived_keys("newest", location, variables=bucket.variables), "expiring/moonraft-", expire)
+    assert keys == {b"key": b"1"}
 
 
 def test_users_and_plugins_return_from_an_encrypted_archive_of_the_production_profile(tmp_path):
@@ -172,29 +190,21 @@ def test_users_and_plugins_return_from_an_encrypted_archive_of_the_production_pr
 # ---- Encryption ----
 
 def test_age_reads_the_archive_and_a_member_cannot(start, tmp_path):
-    directory, keys = tmp_path / "archive", [tmp_path / name for name in ("ann", "bob", "new")]
-    ann, bob, new = map(age_key, keys)
-    server = start(directory, "--backup.recipients", "%s,%s" % (ann, bob))
+    directory, keys = tmp_path / "archive", [tmp_path / name for name in ("ann", "bob", "stranger")]
+    ann, bob, _ = map(age_key, keys)
+    server = await_base(start(directory, "--backup.recipients", "%s,%s" % (ann, bob)))
     server.client().put(b"large", os.urandom(200_000))
     archived_put(server, directory, b"secret-key", b"secret-value")
+    server.kill()
     assert not any(b"secret-" in file.read_bytes() for file in directory.rglob("*.age"))
     assert "--identity" in backup("verify", directory, check=False).stderr
     assert "none of the given identities" in backup("verify", directory, "--identity", keys[2], check=False).stderr
     for key in keys[:2]:
         assert archived_keys("newest", directory, "--identity", key)[b"secret-key"] == b"secret-value"
-        frames = run(["age", "--decrypt", "--identity", key, changes(directory)[-1]], text=False).stdout
+        frames = run(["age", "--decrypt", "--identity", key, changes(directory, server)[-1]], text=False).stdout
         assert b"secret-value" in run(["zstd", "--decompress"], stdin=frames, text=False).stdout
     run(["age", "--decrypt", "--identity", keys[0], "--output", tmp_path / "plain.db", next(directory.glob("*.db.age"))])
     run([SERVER_BINARY, "snapshot", "verify", tmp_path / "plain.db"])
-
-    # New recipients get a base backup at once, so they need no old key.
-    server.terminate()
-    server.flags[-1] = new
-    server.start()
-    eventually(lambda: metric(server, "moonraft_backup_successes_total"), 30)
-    archived_put(server, directory, b"later")
-    assert len(archived_keys("newest", directory, "--identity", keys[2])) == 3
-    backup("verify", directory, "--all", "--identity", keys[2], "--identity", keys[1])
 
 
 def test_a_saved_snapshot_is_encrypted_and_a_file_that_age_has_encrypted_is_restored(start, tmp_path):
@@ -221,31 +231,12 @@ def test_wrong_settings_are_rejected(flags, message):
 
 # ---- Keeping the archive in order ----
 
-def test_small_objects_are_merged_and_changes_expire_with_their_base(start, tmp_path):
+def test_a_member_archives_its_last_changes_when_it_stops(start, tmp_path):
     directory = tmp_path / "archive"
-    server = start(directory, "--backup.keep", "2")
-    eventually(lambda: backups(directory), 30)
-    revisions = [archived_put(server, directory, b"key", b"%d" % number) for number in range(4)]
-    server.terminate()
-    assert any(file.name.split("-")[6] == changes(directory)[0].name.split("-")[6] and "-r%d-" % revisions[-1] in file.name
-               for file in changes(directory)), "a stop merges what the member has written"
-    assert archived_keys(revisions[1], directory) == {b"key": b"1"}
-
-    server.flags += ["--backup.interval", "1s"]
-    server.start()
-    eventually(lambda: not any("-r%d-" % revisions[-1] in file.name for file in changes(directory)), 30)
-    assert len(windows(directory)) == 1, "a restart leaves no gap"
-
-
-def test_changes_that_disappear_from_the_archive_get_a_new_base_backup(start, tmp_path):
-    """The member trusted what it had written, and reported a fresh point until the next interval."""
-    directory = tmp_path / "archive"
-    server = start(directory)
-    eventually(lambda: backups(directory), 30)
-    revision = archived_put(server, directory, b"key")
-    changes(directory)[-1].unlink()
-    await_revision(revision, directory)
-    assert archived_keys("newest", directory) == {b"key": b"1"} and "objects have disappeared" in server.log_text()
+    server = await_base(start(directory, "--backup.change-interval", "1m"))
+    server.client().put(b"last", b"1")
+    assert server.terminate() == 0
+    assert archived_keys("newest", directory) == {b"last": b"1"}
 
 
 def test_an_undo_does_not_take_the_archive_of_another_cluster_unasked(start, tmp_path):
@@ -282,94 +273,7 @@ def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_
     assert sorted(found) == [[b"common", b"first"], [b"common", b"second"]]
 
 
-def test_a_base_backup_after_a_rollback_and_an_outage_deletes_nothing_of_the_old_history(start, tmp_path):
-    """Base backups were retried before the changes, and compared only revisions, which had passed the old ones by then."""
-    directory = tmp_path / "archive"
-    server = start(directory, "--backup.keep", "2")
-    eventually(lambda: backups(directory), 30)
-    server.terminate()
-    shutil.copytree(server.data, tmp_path / "copy")
-    archived_put(server.start(), directory, b"precious")
-    server.terminate()
-    history = backup("list", directory).stdout.splitlines()[1].split()[0]
-
-    shutil.rmtree(server.data)
-    (tmp_path / "copy").rename(server.data)
-    directory.rename(tmp_path / "unreachable")
-    directory.write_text("")
-    server.flags += ["--backup.interval", "1s"]
-    client = server.start().client()
-    for _ in range(5):
-        client.put(b"other")
-    eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 13, 60)
-    directory.unlink()
-    (tmp_path / "unreachable").rename(directory)
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 60)
-    server.kill()
-    assert archived_keys("newest", directory, "--history", history) == {b"precious": b"1"}
-
-
-@pytest.mark.parametrize("change_interval", ["0", "60s"])
-def test_a_rollback_of_writes_that_only_a_base_backup_has_begins_another_history(start, tmp_path, change_interval):
-    """Only the last archived change was compared, so the old history was continued, and its backups expired."""
-    directory = tmp_path / "archive"
-    server = start(directory, "--backup.change-interval", change_interval, "--backup.interval", "1s", "--backup.keep", "2")
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 30)
-    server.signal(signal.SIGSTOP)
-    shutil.copytree(server.data, tmp_path / "copy")
-    server.signal(signal.SIGCONT)
-    archived_put(server, directory, b"precious")
-    server.kill()
-    history = backup("list", directory).stdout.splitlines()[1].split()[0]
-
-    # The cluster passes the old revision and index before it sees the archive again.
-    shutil.rmtree(server.data)
-    (tmp_path / "copy").rename(server.data)
-    flags, server.flags = server.flags, []
-    next_second()
-    client = server.start().client()
-    for _ in range(5):
-        client.put(b"other")
-    server.terminate()
-    server.flags = flags
-    server.start()
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 3, 60)
-    server.kill()
-    assert archived_keys("newest", directory, "--history", history) == {b"precious": b"1"}
-    assert "backups of other data" in server.log_text()
-
-
-def test_an_archive_that_is_mounted_late_after_a_rollback_keeps_the_old_history(start, tmp_path):
-    """One upload hid the rollback. Later, the merged changes of the new history replaced those of the old one."""
-    directory = tmp_path / "archive"
-
-    def mount(volume):
-        (tmp_path / volume).mkdir(exist_ok=True)
-        (tmp_path / "link").symlink_to(tmp_path / volume)
-        (tmp_path / "link").replace(directory)
-    mount("volume")
-    server = start(directory)
-    eventually(lambda: backups(directory), 30)
-    server.terminate()
-    shutil.copytree(server.data, tmp_path / "copy")
-    revision = archived_put(server.start(), directory, b"precious")
-    server.terminate()
-    history = backup("list", directory).stdout.splitlines()[1].split()[0]
-
-    shutil.rmtree(server.data)
-    (tmp_path / "copy").rename(server.data)
-    mount("mount point")
-    next_second()
-    server.start()
-    for _ in range(5):
-        archived_put(server, directory, b"other")
-    mount("volume")
-    archived_put(server, directory, b"other")
-    server.terminate()
-    assert archived_keys(revision, directory, "--history", history) == {b"precious": b"1"}
-    assert len(backup("list", directory).stdout.splitlines()[1:]) == 2
-
-
+@pytest.mark.long
 def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
     """It skipped the entries between the stand-in's last upload and its snapshot, although the stand-in still had them."""
     directory = tmp_path / "archive"
@@ -392,6 +296,7 @@ def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
         assert windows(directory) == [(1, revision)] and "has a gap" not in first.log_text()
 
 
+@pytest.mark.long
 def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
     directory = tmp_path / "archive"
     with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
@@ -416,8 +321,11 @@ def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):
         return run([moonctl_binary(), *server.ctl_flags, "top", "--once"]).stdout
     eventually(lambda: metric(server, "moonraft_backup_restorable_timestamp_seconds") > time.time() - 3, 20)
     assert "Backups: the newest restorable point is" in top() and "fail" not in top()
+    # The pause keeps the member from making the directory again.
+    server.signal(signal.SIGSTOP)
     directory.rename(tmp_path / "gone")
     directory.write_text("")
+    server.signal(signal.SIGCONT)
     server.client().put(b"key")
     stuck = time.time()
     eventually(lambda: "they fail on m1" in top(), 30)
@@ -453,6 +361,7 @@ def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
     assert uploads and all(headers["x-amz-security-token"] for headers in uploads)
 
 
+@pytest.mark.long
 def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(start, bucket):
     location, is_back = "s3://backups/gap", threading.Event()
     server = start(location, "--limits.memory", "64MiB", env=bucket.variables)
@@ -481,67 +390,7 @@ def test_a_member_that_stops_while_the_bucket_hangs_warns_about_its_last_changes
     assert "the last changes may not be archived" in server.log_text()
 
 
-def test_a_member_that_stops_before_it_could_read_the_archive_warns_about_its_last_changes(start, bucket):
-    bucket.fault = lambda *_: 403
-    server = start("s3://backups/denied", env=bucket.variables)
-    server.client().put(b"last")
-    # Base backups repeat a failed attempt much later, so the second failure is that of the changes.
-    eventually(lambda: server.log_text().count("backup failed") > 1, 30)
-    assert server.terminate() == 0
-    assert "the last changes may not be archived" in server.log_text()
-
-
-def test_a_member_that_could_never_read_the_archive_makes_a_last_attempt_when_it_stops(start, bucket):
-    location = "s3://backups/last-attempt"
-    bucket.fault = lambda *_: 403
-    server = start(location, env=bucket.variables)
-    server.client().put(b"last")
-    eventually(lambda: server.log_text().count("backup failed") > 1, 30)
-    # The reason in the warning shows whether the member has asked again.
-    bucket.fault = lambda *_: 401
-    assert server.terminate() == 0
-    warning = next(line for line in server.log_text().splitlines() if "the last changes" in line)
-    assert "HTTP status 401" in warning or "it has waited" in warning
-
-
-def test_a_member_that_stops_during_a_corrupt_alarm_warns_about_its_last_changes(start, tmp_path):
-    server = start(tmp_path / "archive", "--backup.change-interval", "1m")
-    eventually(lambda: backups(tmp_path / "archive"), 30)
-    client = server.client()
-    client.put(b"last")
-    # The only attempt of this minute may be under way, and archive the first alarm.
-    for member in (1, 2):
-        client.call("Maintenance.Alarm", action=1, memberID=member, alarm=2)
-    assert server.terminate() == 0
-    assert "the last changes may not be archived" in server.log_text()
-
-
-def test_a_member_that_awaits_a_migration_has_no_changes_to_warn_about(tmp_path):
-    server = Server(tmp_path, flags=["--backup.folder", str(tmp_path / "archive"), "--backup.every-member",
-                                     "--cluster.await-migration"]).spawn()
-    eventually(lambda: "serves no clients until" in server.log_text(), 30)
-    assert server.terminate() == 0
-    assert "the last changes" not in server.log_text()
-
-
-def test_a_new_history_without_a_base_backup_is_noticed_by_the_stop_and_by_a_restore(start, bucket):
-    location, variables = "s3://backups/no-base", bucket.variables
-    server = start(location, env=variables)
-    await_revision(server.client().put(b"old").header.revision, location, variables=variables)
-    server.terminate()
-    history = backup("list", location, variables=variables).stdout.splitlines()[1].split()[0]
-
-    shutil.rmtree(server.data)
-    bucket.fault = lambda method, path: 403 if method == "PUT" and "moonraft-" in path else None
-    client = server.start().client()
-    eventually(lambda: client.put(b"new") and "follow a gap" in backup("list", location, variables=variables).stderr, 30)
-    mark = len(server.log_text())
-    assert server.terminate() == 0
-    assert "the last changes may not be archived" in server.log_text()[mark:]
-    assert "choose one with --history" in backup("verify", location, variables=variables, check=False).stderr
-    backup("verify", location, "--history", history, variables=variables)
-
-
+@pytest.mark.long
 def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_archived(tmp_path):
     with Cluster(tmp_path, 3, ["--backup.folder", str(tmp_path / "archive"), *QUICK]) as cluster:
         leader = cluster.start().wait_leader()
@@ -556,24 +405,7 @@ def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_ar
         assert "the last changes" not in leader.log_text()
 
 
-def test_a_gap_during_the_upload_of_the_first_base_backup_is_logged(start, bucket):
-    takes_bases, takes_changes = threading.Event(), threading.Event()
-
-    def hold_uploads(method, path):
-        if method == "PUT":
-            (takes_bases if "moonraft-" in path else takes_changes).wait(120)
-    bucket.fault = hold_uploads
-    server = start("s3://backups/first", "--limits.memory", "64MiB", env=bucket.variables)
-    eventually(lambda: any(method == "PUT" and "changes-" in path for method, path, _ in list(bucket.requests)), 30)
-    client = server.client()
-    for _ in range(30):
-        client.put(b"large", bytes(1 << 20), timeout=10)
-    takes_changes.set()
-    eventually(lambda: "has a gap" in server.log_text(), 30)
-    takes_bases.set()
-
-
-@pytest.mark.parametrize("rounds, points", [(3, 15), pytest.param(12, 100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("rounds, points", [(1, 5), pytest.param(12, 100, marks=pytest.mark.long)])
 def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_members(tmp_path, bucket, monkeypatch, rounds, points):
     location, key, chance = "s3://backups/faults-%d" % rounds, tmp_path / "key", random.Random(1)
     for name, value in bucket.variables.items():

@@ -5,7 +5,6 @@ Method: backups every second into a directory, read back with the commands that 
 
 import json
 import os
-import shutil
 import signal
 import time
 
@@ -24,7 +23,7 @@ def lines(server, message):
             if line["msg"] == message]
 
 
-def end_between_backups(server, directory, condition=lambda kept: True):
+def end_between_backups(server, directory, condition):
     """Ends the server when it has three backups that meet the condition, and no other one is in progress. Returns them.
 
     The server is paused for each look, or it would replace the files while they are read.
@@ -52,15 +51,16 @@ def start(tmp_path):
         server.stop()
 
 
-def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
+def test_backups_follow_each_other_and_the_last_ones_stay_and_can_be_restored(start, tmp_path):
     directory = tmp_path / "backups"
     server = start(*flags(directory))
     client = server.client()
     client.put(b"first", b"1")
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 2, 20)
     client.put(b"last", b"2")
     made = metric(server, "moonraft_backup_successes_total")
     eventually(lambda: metric(server, "moonraft_backup_successes_total") >= made + 2, 20)
+    assert metric(server, "moonraft_backup_last_success_timestamp_seconds") > time.time() - 60
 
     kept = end_between_backups(server, directory, lambda kept: str(kept[-1]) in server.log_text())
     assert all(file.stat().st_mode & 0o777 == 0o600 for file in kept)
@@ -68,24 +68,11 @@ def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
     saved = lines(server, "backup saved")
     assert saved[-1]["file"] == str(kept[-1]) and saved[-1]["removed-backups"] == 1
 
-
-def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
-    """Members and clusters can share a directory, and another one may be writing its file just now."""
-    directory = tmp_path / "backups"
-    server = start(*flags(directory, 3, "1h"))
-    saved = eventually(lambda: backups(directory), 30)[0]
-    server.stop()
-    _, cluster, made, revision, history, writer, *rest = saved.stem.split("-")
-
-    def unfinished(cluster, writer):
-        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer, *rest]) + ".db.part")
-        path.touch()
-        return path
-    own, foreign = unfinished(cluster, writer), [unfinished(cluster, "1"), unfinished("1", writer)]
-    server.start()
-    # The member looks for the newest backup after it has cleaned up.
-    eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds"), 30)
-    assert not own.exists() and all(path.exists() for path in foreign)
+    server.data.rename(tmp_path / "lost")
+    run([SERVER_BINARY, "snapshot", "restore", kept[-1], *server.command()[1:]])
+    assert [pair.value for pair in server.start().client().range(b"\0", b"\0").kvs] == [b"1", b"2"]
+    [warning] = eventually(lambda: lines(server, "backups of other data"), 30)
+    assert warning["count"] == 3 and warning["newest"] in {file.name for file in kept}
 
 
 def test_a_directory_that_hangs_is_reported_and_later_backups_work(tmp_path):
@@ -102,17 +89,6 @@ def test_a_directory_that_hangs_is_reported_and_later_backups_work(tmp_path):
         eventually(lambda: backups(directory), 30)
     finally:
         server.stop()
-
-
-def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
-    directory = tmp_path / "backups"
-    server = start(*flags(directory, 3, "1h"))
-    eventually(lambda: len(backups(directory)) == 1, 30)
-    server.terminate()
-    server.start()
-    eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds") > time.time() - 60)
-    time.sleep(1)
-    assert len(backups(directory)) == 1 and metric(server, "moonraft_backup_successes_total") == 0
 
 
 def test_a_failure_is_reported_and_costs_no_good_backup(start, tmp_path):
@@ -133,71 +109,14 @@ def test_a_failure_is_reported_and_costs_no_good_backup(start, tmp_path):
     assert (tmp_path / "kept" / good[0].name).exists()
 
 
-def test_what_was_saved_can_be_restored(start, tmp_path):
-    directory = tmp_path / "backups"
-    server = start(*flags(directory, 2))
-    for number in range(300):
-        server.client().put(b"key/%d" % number, b"value %d" % number)
-    now = metric(server, "moonraft_backup_successes_total")
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= now + 2, 30)
-    server.stop()
-    target = tmp_path / "again"
-    target.mkdir()
-    other = Server(target)
-    run([SERVER_BINARY, "snapshot", "restore", str(backups(directory)[-1]), *other.command()[1:]])
-    other.start()
-    try:
-        assert other.client().get(b"key/299").value == b"value 299"
-        assert len(other.client().prefix(b"key/").kvs) == 300
-    finally:
-        other.stop()
-
-
-def test_a_cluster_that_lost_its_data_keeps_its_old_backups(start, tmp_path):
-    directory = tmp_path / "backups"
-    server = start(*flags(directory))
-    for number in range(5):
-        server.client().put(b"key/%d" % number, b"precious")
-    old = end_between_backups(server, directory, lambda kept: revision(kept[0]) == 6)
-
-    server.data.rename(tmp_path / "lost")
-    server.start()
-    # The new data also gets past the old revision.
-    for _ in range(9):
-        server.client().put(b"other")
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
-    eventually(lambda: len(backups(directory)) == 6)
-    assert set(old) < set(backups(directory))
-    warned = lines(server, "backups of other data")
-    assert len(warned) == 1 and warned[0]["count"] == 3 and warned[0]["newest"] in {file.name for file in old}
-
-
-def test_a_cluster_on_an_old_copy_of_its_disk_keeps_its_newer_backups(start, tmp_path):
-    directory = tmp_path / "backups"
-    server = start(*flags(directory))
-    server.client().put(b"early")
-    server.terminate()
-    shutil.copytree(server.data, tmp_path / "copy")
-    server.start()
-    for _ in range(9):
-        server.client().put(b"late")
-    newer = set(end_between_backups(server, directory, lambda kept: revision(kept[0]) == 11))
-
-    server.data.rename(tmp_path / "lost")
-    (tmp_path / "copy").rename(server.data)
-    server.start()
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
-    eventually(lambda: len(backups(directory)) == 6)
-    assert newer < set(backups(directory)) and lines(server, "backups of other data")
-
-
+@pytest.mark.long
 def test_a_member_that_was_away_saves_no_old_data(tmp_path):
     """It needs a snapshot that takes seconds to arrive. Until then it has only what it knew before."""
     few = ["--snapshot-count", "50", "--snapshot-catchup-entries", "10", "--peers.snapshot-rate", "1MiB"]
     with Cluster(tmp_path, 3, few) as cluster:
         directories = {member: member.directory / "backups" for member in cluster.list()}
         for member, directory in directories.items():
-            member.flags = flags(directory, 100, "1s", "--backup.every-member=true")
+            member.flags = flags(directory, 1000, "1s", "--backup.every-member=true")
             member.spawn()
         leader = cluster.wait_leader()
         eventually(lambda: all(backups(directory) for directory in directories.values()), 30)

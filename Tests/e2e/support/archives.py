@@ -1,9 +1,11 @@
 """Archives of backups: an S3 server, keys of age, and the commands that read an archive."""
 
+import queue
 import subprocess
 import sys
 import threading
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -75,6 +77,23 @@ class Bucket:
         pages = self.client.get_paginator("list_objects_v2").paginate(Bucket="backups", Prefix=prefix)
         return [item["Key"] for page in pages for item in page.get("Contents", [])]
 
+    def interrupt(self, command, prefix, action):
+        """Returns the result of the command. Its first download below the prefix waits for the action, which gets the object's name."""
+        asked, may_go_on = queue.Queue(), threading.Event()
+
+        def hold(method, path):
+            if method == "GET" and path.startswith("/backups/" + prefix):
+                asked.put(path.removeprefix("/backups/"))
+                may_go_on.wait()
+        self.fault = hold
+        with ThreadPoolExecutor() as pool:
+            result = pool.submit(command)
+            try:
+                action(asked.get(timeout=60))
+            finally:
+                may_go_on.set()
+            return result.result()
+
     def close(self):
         self.proxy.shutdown()
         self.process.kill()
@@ -101,8 +120,9 @@ def await_revision(revision, *arguments, **options):
     eventually(lambda: any(last >= revision for _, last in windows(*arguments, **options)), 60, 0.2)
 
 
-def changes(directory):
-    """The objects of changes, in the order of their first entries."""
+def changes(directory, writer):
+    """The objects of changes that a stopped server has left, in the order of their first entries."""
+    assert not writer.alive(), "a running member may delete an object before the test reads it"
     files = [file for file in Path(directory).glob("changes-*") if file.suffix != ".part"]
     return sorted(files, key=lambda file: int(file.name.split("-")[6][1:]))
 

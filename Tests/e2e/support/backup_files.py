@@ -13,6 +13,7 @@ def flags(directory, keep=3, interval="1s", *others):
 
 
 def backups(directory):
+    """Oldest first. Open one only while its member is stopped or paused, or if `keep` is too high for any to expire."""
     return sorted(Path(directory).glob("moonraft-*.db"))
 
 
