@@ -1,7 +1,8 @@
 """The four bundled plugins do over the wire what their READMEs say, all bound at once as in the shipped configuration.
 
 Method: one member with `auth`, `key-validation`, `audit-log` and `metrics`; requests with tokens, passwords and JWTs from
-raw gRPC and etcdctl; the audit file and /metrics are read from outside.
+raw gRPC and etcdctl; the audit file and /metrics are read from outside. The plugins' own tests have their rules.
+These tests show that the server gives the plugins what the rules need, and obeys the verdicts.
 """
 
 import base64
@@ -18,13 +19,12 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import ETCDCTL_35, ROOT, SERVER_BINARY, Client, Server, compare, eventually, prefix_end, put_op, refused, run, txn_op
+from harness import ETCDCTL_35, ROOT, SERVER_BINARY, Client, Server, compare, eventually, failure, prefix_end, put_op, \
+    refused, run, txn_op
+
+pytestmark = pytest.mark.moonraft
 
 PLUGINS = ROOT / "plugins"
-pytestmark = [pytest.mark.moonraft,
-              pytest.mark.skipif(not all((PLUGINS / name / "plugin.toml").exists() for name in
-                                         ("auth", "key-validation", "audit-log", "metrics")), reason="plugins missing")]
-
 TOKEN, ADMIN_TOKEN, OLD_TOKEN = "static-token-of-robot", "static-token-of-admin", "expired-token-of-robot"
 PASSWORD, HS_KEY = "correct horse", "a shared key of at least 32 bytes!!"
 DENIED = "etcdserver: permission denied"
@@ -41,9 +41,7 @@ anonymous = "deny"
 rules = [
   {{ prefix = "", access = "readwrite", roles = ["admin"] }},
   {{ prefix = "/shared/", access = "readwrite", users = ["*"] }},
-  {{ prefix = "/shared/secret/", access = "deny", users = ["alice"] }},
   {{ prefix = "/alice/", access = "readwrite", users = ["alice"] }},
-  {{ prefix = "/config/", access = "read", users = ["*"] }},
   {{ prefix = "/public/", access = "read" }},
   {{ prefix = "/drop/", access = "write", users = ["robot"] }},
 ]
@@ -67,12 +65,10 @@ issuer = "rs"
 name = "key-validation"
 [plugin.config]
 rules = [
-  {{ prefix = "/shared/", max_key_bytes = 40, max_depth = 4, patterns = ["^/shared/[%w/.-]+$"], max_value_bytes = "1KiB" }},
   {{ prefix = "/shared/json/", fields = {{ "name" = "string", "port" = "integer", "tags" = "array?" }}, closed = true }},
   {{ prefix = "/shared/once/", write_once = "checked" }},
   {{ prefix = "/shared/guarded/", write_once = "guarded" }},
   {{ prefix = "/shared/kept/", protected = "delete" }},
-  {{ prefix = "/shared/sealed/", protected = "write" }},
   {{ prefix = "/shared/", max_delete_keys = 5 }},
 ]
 
@@ -83,9 +79,7 @@ path = "audit.jsonl"
 level = "keys"
 labels = {{ site = "e2e" }}
 rules = [
-  {{ level = "none", prefixes = ["/shared/quiet/"] }},
   {{ level = "full", prefixes = ["/shared/full/"] }},
-  {{ level = "keys+hash", prefixes = ["/shared/hash/"] }},
 ]
 
 [[plugin]]
@@ -152,15 +146,13 @@ def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def jwt(claims, alg="HS256", key=HS_KEY, pem=None):
+def jwt(claims, alg="HS256", pem=None):
     head = "%s.%s" % (b64(json.dumps({"alg": alg, "typ": "JWT"}).encode()), b64(json.dumps(claims).encode()))
     if alg == "HS256":
-        signature = hmac.new(key.encode(), head.encode(), hashlib.sha256).digest()
-    elif alg == "RS256":
+        signature = hmac.new(HS_KEY.encode(), head.encode(), hashlib.sha256).digest()
+    else:
         signature = subprocess.run(["openssl", "dgst", "-sha256", "-sign", str(pem)], input=head.encode(),
                                    capture_output=True, check=True).stdout
-    else:
-        signature = b""
     return "%s.%s" % (head, b64(signature))
 
 
@@ -175,7 +167,7 @@ def test_static_token_in_every_form(server):
 
 
 def test_unknown_and_expired_tokens(server):
-    for token in ("wrong", OLD_TOKEN, TOKEN + "x", TOKEN[:-1], "x" * 5000, "a.b.c", ".."):
+    for token in (TOKEN + "x", TOKEN[:-1], OLD_TOKEN, "x" * 5000):
         with as_user(server, token) as client:
             for call in (lambda: client.put(b"/shared/robot", b"v"), lambda: client.range(b"/public/x")):
                 with refused("UNAUTHENTICATED", "etcdserver: invalid auth token"):
@@ -213,21 +205,9 @@ def test_json_web_tokens(server, keys):
     with as_user(server, jwt({"sub": "ops", "iss": "rs", "exp": now + 600, "roles": ["admin"]}, "RS256",
                              pem=keys / "private.pem")) as client:
         client.put(b"/anything", b"v")
-    bad = {
-        "expired": jwt({"sub": "carol", "iss": "hs", "exp": now - 3600}),
-        "no expiry": jwt({"sub": "carol", "iss": "hs"}),
-        "wrong key": jwt({"sub": "carol", "iss": "hs", "exp": now + 600}, key="another key of at least 32 bytes...."),
-        "wrong issuer": jwt({"sub": "carol", "iss": "other", "exp": now + 600}),
-        "unknown algorithm": jwt({"sub": "carol", "iss": "hs", "exp": now + 600}, alg="XS256"),
-        "the other issuer's kind of key": jwt({"sub": "carol", "iss": "rs", "exp": now + 600}),
-        "no user": jwt({"iss": "hs", "exp": now + 600}),
-        "changed": good[:-4] + ("AAAA" if not good.endswith("AAAA") else "BBBB"),
-    }
-    for name, token in bad.items():
-        with as_user(server, token) as client:
-            with refused("UNAUTHENTICATED", "etcdserver: invalid auth token"):
-                client.put(b"/shared/carol", b"v")
-            assert name
+    with as_user(server, jwt({"sub": "carol", "iss": "hs", "exp": now - 3600})) as client:
+        with refused("UNAUTHENTICATED", "etcdserver: invalid auth token"):
+            client.put(b"/shared/carol", b"v")
 
 
 def test_etcdctl_with_user_and_password(server):
@@ -243,26 +223,19 @@ def test_etcdctl_with_user_and_password(server):
 # -- auth: what
 
 
-def test_rules_by_prefix_and_user(robot, alice, anonymous, admin):
-    admin.put(b"/config/a", b"v")
+def test_the_rules_see_the_caller_and_every_part_of_a_request(robot, anonymous, admin):
     admin.put(b"/public/a", b"v")
-    admin.put(b"/shared/secret/a", b"v")
-    assert robot.get(b"/config/a") and alice.get(b"/config/a") and anonymous.get(b"/public/a")
+    assert anonymous.get(b"/public/a")
     robot.put(b"/drop/a", b"v")
     for call in (
-        lambda: robot.put(b"/config/a", b"w"), lambda: robot.get(b"/drop/a"), lambda: robot.put(b"/alice/a", b"v"),
-        lambda: robot.put(b"/drop/a", b"v", prev_kv=True), lambda: anonymous.get(b"/config/a"),
-        lambda: anonymous.put(b"/public/a", b"w"), lambda: alice.get(b"/shared/secret/a"),
-        lambda: alice.range(b"/shared/", prefix_end(b"/shared/")), lambda: alice.put(b"/shared/secret/b", b"v"),
-        lambda: robot.range(b"\x00", b"\x00"), lambda: robot.range(b"/shared/", b"\x00"),
-        lambda: robot.delete(b"/config/", b"/config0"), lambda: anonymous.range(b"/public/", b"/public1"),
-        lambda: robot.txn(success=[put_op(b"/shared/a"), put_op(b"/config/a")]),
+        lambda: anonymous.put(b"/public/a", b"w"), lambda: robot.put(b"/drop/a", b"v", prev_kv=True),
+        lambda: robot.range(b"/shared/", b"\x00"), lambda: robot.delete(b"/public/", b"/public0"),
         lambda: robot.txn([compare(b"/alice/mine", "VERSION", "GREATER", 0)]),
-        lambda: robot.txn(failure=[put_op(b"/config/a")]),
+        lambda: robot.txn(success=[put_op(b"/shared/a"), put_op(b"/public/a")]),
+        lambda: robot.txn(failure=[put_op(b"/public/a")]),
     ):
         with refused("PERMISSION_DENIED", DENIED):
             call()
-    assert robot.get(b"/shared/secret/a") and admin.get(b"/drop/a")
 
 
 def test_watches_are_ranges_too(robot):
@@ -380,6 +353,7 @@ def test_rejections_are_in_the_log(server, robot):
         eventually(lambda: line_about(lambda: client.get(b"/shared/a"), "no plugin knows it"))
     assert "a-value-not-logged" not in server.log_text()
     metrics = urllib.request.urlopen(server.url + "/metrics", timeout=5).read().decode()
+    assert "etcd_server_has_leader" in metrics and "moonraft_plugin_calls_total" in metrics
     assert 'moonraft_plugin_denies_total{plugin="auth",hook="authz"}' in metrics
 
 
@@ -391,28 +365,13 @@ def test_health_probes_need_no_user(server):
 # -- key-validation
 
 
-@pytest.mark.parametrize("key, value, text", [
-    (b"/shared/" + b"k" * 40, b"v", "is too long: 48 bytes, at most 40"),
-    (b"/shared/a/b/c/d", b"v", "is too deep: 5 parts, at most 4"),
-    (b"/shared/white space", b"v", "does not match the names allowed below"),
-    (b"/shared/big", b"v" * 1025, "is too large: 1025 bytes, at most 1024"),
-    (b"/shared/json/a", b"no json", "is not JSON"),
-    (b"/shared/json/a", b'{"name":"x"}', "port is missing"),
-    (b"/shared/json/a", b'{"name":"x","port":"80"}', "port must be integer, is string"),
-    (b"/shared/json/a", b'{"name":"x","port":80,"other":1}', "other is not allowed"),
-])
-def test_invalid_keys_and_values(robot, key, value, text):
+def test_an_invalid_value_is_rejected_wherever_it_is_put(robot):
+    key, value = b"/shared/json/a", b'{"name":"x"}'
     for call in (lambda: robot.put(key, value), lambda: robot.txn(success=[put_op(key, value)]),
                  lambda: robot.txn(failure=[put_op(key, value)])):
-        with pytest.raises(grpc.RpcError) as error:
-            call()
-        assert error.value.code().name == "INVALID_ARGUMENT"
-        assert error.value.details().startswith("plugin key-validation: ") and text in error.value.details()
-
-
-def test_valid_ones_pass(robot):
-    robot.put(b"/shared/json/a", b'{"name":"x","port":80,"tags":[1]}')
-    robot.put(b"/shared/a/b/c", b"v" * 1024)
+        code, text = failure(call)
+        assert code == "INVALID_ARGUMENT" and text.startswith("plugin key-validation: ") and "port is missing" in text
+    robot.put(key, b'{"name":"x","port":80,"tags":[1]}')
 
 
 def test_write_once(robot):
@@ -428,15 +387,7 @@ def test_write_once(robot):
     assert robot.get(b"/shared/guarded/a").value == b"1" and robot.get(b"/shared/once/a").value == b"1"
 
 
-def test_protected_prefixes_and_bounded_deletes(robot):
-    robot.put(b"/shared/kept/a", b"1")
-    robot.put(b"/shared/kept/a", b"2")
-    for call in (lambda: robot.delete(b"/shared/kept/a"), lambda: robot.delete(b"/shared/", b"/shared0"),
-                 lambda: robot.put(b"/shared/kept/a", b"3", lease=robot.grant(60).ID),
-                 lambda: robot.put(b"/shared/sealed/a", b"1")):
-        with pytest.raises(grpc.RpcError) as error:
-            call()
-        assert error.value.code().name == "FAILED_PRECONDITION" and "protected" in error.value.details()
+def test_a_bound_on_deletes_counts_the_keys_of_the_store(robot):
     for number in range(7):
         robot.put(b"/shared/many/%d" % number, b"v")
     with pytest.raises(grpc.RpcError) as error:
@@ -496,18 +447,6 @@ def test_denials_are_recorded(server, robot):
         robot.put(b"/alice/not-mine", b"v")
     record = eventually(lambda: about(server, "/alice/not-mine", "decided"))[0]
     assert record["code"] == 7 and record["user"] == "robot" and "auth" in json.dumps(record)
-
-
-def test_levels_by_rule(server, robot):
-    robot.put(b"/shared/quiet/a", b"v")
-    robot.put(b"/shared/full/a", b"written-in-full")
-    robot.put(b"/shared/hash/a", b"hashed-value")
-    robot.txn(success=[put_op(b"/shared/quiet/b"), put_op(b"/shared/loud")])
-    eventually(lambda: about(server, "/shared/loud"))
-    assert not about(server, "/shared/quiet/a")
-    assert "written-in-full" in json.dumps(about(server, "/shared/full/a")[0])
-    hashed = json.dumps(about(server, "/shared/hash/a")[0])
-    assert "hashed-value" not in hashed and hashlib.sha256(b"hashed-value").hexdigest() in hashed
 
 
 def test_a_secret_stays_out_of_the_audit_file(server, robot):
@@ -585,7 +524,7 @@ def test_audit_chain_is_verified(server, robot, tmp_path):
     robot.put(b"/shared/chained", b"v")
     eventually(lambda: about(server, "/shared/chained"))
     copy = tmp_path / "copy.jsonl"
-    copy.write_text(audit_file(server).read_text())
+    copy.write_text(audit_file(server).read_text().rpartition("\n")[0] + "\n")
     assert run([SERVER_BINARY, "audit", "verify", copy]).returncode == 0
     lines = copy.read_text().splitlines(keepends=True)
     copy.write_text("".join(lines[:2] + lines[3:]))
@@ -618,7 +557,3 @@ def test_prefix_metrics(server, robot):
     assert all('plugin="metrics"' in name for name in series(server, "moonraft_prefix_"))
     keys = [v for k, v in series(server, "moonraft_prefix_keys").items() if 'prefix="/shared/json/"' in k]
     assert keys == [robot.range(b"/shared/json/", prefix_end(b"/shared/json/"), count_only=True).count]
-
-
-def test_core_metrics_are_there_as_well(server):
-    assert series(server, "etcd_server_has_leader") and series(server, "moonraft_plugin_calls_total")

@@ -58,6 +58,12 @@ test("levels, from nothing to everything", function(t)
   end
 end)
 
+test("without a key, the hash of a value is its SHA-256", function(t)
+  local p = log_of(t, { rules = { { level = "keys+hash", prefixes = { "/a" } } } })
+  p:audit(put("/a"))
+  t.equal(records(p)[1].ops[1].value_hash, hash.sha256("secret-value"))
+end)
+
 test("hashes are keyed when there is a key", function(t)
   local p = log_of(t, { level = "keys+hash", hash_key = "0123456789abcdef" })
   p:audit(put("/a"))

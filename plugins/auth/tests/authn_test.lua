@@ -76,6 +76,24 @@ test("HS tokens need their algorithm listed", function(t)
   t.contains(t.load_error{ config = { jwt = { { keys = path } } } }, "HS")
 end)
 
+test("a shared secret proves only tokens that it signed, for its issuer and with its algorithm", function(t)
+  local secret = "a shared key of at least 32 bytes!!"
+  local p = auth(t, { jwt = {
+    { secret = secret, algorithms = { "HS256" }, issuer = "hs" },
+    { keys = t.keyset{ { kid = "a", alg = "RS256" } }, issuer = "rs" },
+  } })
+  local function encode(bytes) return (base64.encode(bytes, "url"):gsub("=", "")) end
+  local function try(alg, issuer, key)
+    local signed = encode(json.encode{ alg = alg }) .. "." .. encode(json.encode{ sub = "a", iss = issuer, exp = 1700000600 })
+    local signature = hash.hmac_sha256(key, signed):gsub("..", function(hex) return string.char(tonumber(hex, 16)) end)
+    return p:authn({ token = signed .. "." .. encode(signature) }).verdict
+  end
+  t.equal(try("HS256", "hs", secret), "identity")
+  t.equal(try("HS256", "hs", "another key of at least 32 bytes...."), "pass")
+  t.equal(try("HS256", "rs", secret), "pass")
+  t.equal(try("XS256", "hs", secret), "pass")
+end)
+
 test("a token of another issuer, audience or time is passed on", function(t)
   local path = t.keyset{ { kid = "a", alg = "ES256" } }
   local p = auth(t, { jwt = { { keys = path, issuer = "https://id", audience = "moonraft" } } })

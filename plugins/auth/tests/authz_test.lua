@@ -103,6 +103,16 @@ test("a deny wins over every grant as soon as it is touched", function(t)
   end
 end)
 
+test("a deny for one user leaves the others their grant", function(t)
+  local p = app(t, { rules = {
+    { prefix = "/app/", access = "readwrite", users = { "*" } }, { prefix = "/app/s/", access = "deny", users = { "dev" } },
+  } })
+  for _, request in ipairs{ reading("/app/s/a"), reading("/app/", "/app0"), { rpc = "put", key = "/app/s/a", value = "1" } } do
+    t.denied(p:authz(request, DEV), "permission_denied")
+    t.allowed(p:authz(request, { user = "ops" }))
+  end
+end)
+
 test("a name may start with what a prefix lacks", function(t)
   local p = t.plugin{ config = { rules = { { prefix = "/app", access = "read", users = { "*" } } } } }
   t.allowed(p:authz(reading("/application"), DEV))
