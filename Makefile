@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image release publish site check-workflows check-library test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -9,7 +9,7 @@ run:
 
 cluster:
 	scripts/install-deps.sh
-	scripts/build.sh moonraft moonctl
+	scripts/build.sh
 	exec scripts/cluster.sh $(ARGS)
 
 build:
@@ -42,6 +42,11 @@ check-workflows:
 
 check-library:
 	scripts/check-library.sh
+
+# Lint and unit tests. With SUITE, only the tests that match, and the lint of the changed files: make check SUITE=LeaseTests
+check:
+	scripts/install-deps.sh
+	scripts/test.sh --check "$$SUITE"
 
 test:
 	scripts/install-deps.sh
@@ -120,7 +125,9 @@ screenshots: build
 	$$(scripts/venv.sh) scripts/screenshots.py
 
 # The simulator (docs/internals/simulation.md): bin/moonraft-sim --seed N [--trace].
-sim: build
+sim:
+	scripts/install-deps.sh
+	scripts/build.sh moonraft-sim
 
 # Many seeds: make sim-long SEEDS=10000 [FROM=1]
 sim-long: sim
@@ -131,4 +138,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes .build-programs bin dist
+	rm -rf .build .build-debug .build-release .build-full .build-lint .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes .build-programs bin dist

@@ -4,6 +4,12 @@ import PackageDescription
 // Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
 let hotPathSettings: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
+// For code that no frequent request passes. `make build` does not optimise it, which saves three quarters of its time in
+// the compiler. Packages, images, `swift build` and the users of the library do not set this variable.
+let coldPathSettings: [SwiftSetting] =
+    Context.environment["MOONRAFT_QUICK_BUILD"] == nil ? [] : [.unsafeFlags(["-Onone", "-assert-config", "Release"])]
+
+// A target lists exactly the modules that it imports (scripts/check-targets.py).
 // docs/internals/source-map.md says what each target is for.
 let package = Package(
     name: "moonraft",
@@ -27,7 +33,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
         .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
         .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
@@ -45,7 +50,8 @@ let package = Package(
         .target(
             name: "CMoonraftBuild",
             path: "Sources/System/CBuild",
-            cSettings: [.define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")]),
+            cSettings: Context.environment["MOONRAFT_COMMIT_HEADER"].map { [.define("COMMIT_HEADER", to: "\"\($0)\"")] }
+        ),
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         .target(
             name: "CMoonraftCurl", path: "Sources/System/CCurl",
@@ -53,11 +59,9 @@ let package = Package(
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
         .target(
-            name: "CMoonraftLua",
-            dependencies: [yams],
-            path: "Sources/System/CLua",
+            name: "CMoonraftLua", path: "Sources/System/CLua",
             exclude: ["schema"],
-            linkerSettings: [.linkedLibrary("lua5.4"), .linkedLibrary("pcre2-8")]),
+            linkerSettings: [.linkedLibrary("lua5.4"), .linkedLibrary("pcre2-8"), .linkedLibrary("yaml")]),
         .systemLibrary(
             name: "CMoonraftNGHTTP2",
             path: "Sources/System/CNGHTTP2"),
@@ -70,19 +74,28 @@ let package = Package(
             path: "Sources/System/CTLS",
             linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         .target(name: "CMoonraftTerminal", path: "Sources/System/CTerminal"),
+        .systemLibrary(name: "CMoonraftYAML", path: "Sources/System/CYAML"),
         .systemLibrary(
             name: "CMoonraftZlib", path: "Sources/System/CZlib"),
         .systemLibrary(name: "CMoonraftZstd", path: "Sources/System/CZstd"),
 
-        // Common: the types and messages that all layers share.
-        .target(name: "MoonraftBase", path: "Sources/Common/Base"),
-        .target(name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/Formats"),
-        .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire"),
-
-        // Support: text, TOML, cryptography, metrics and logging.
+        // Common: the types and messages that all layers share. Generated code gains little from the optimiser, because
+        // it only calls SwiftProtobuf.
         .target(
-            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts"),
-        .target(name: "MoonraftCallback", path: "Sources/Support/Callback"),
+            name: "MoonraftAdminWire", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/AdminWire",
+            swiftSettings: coldPathSettings),
+        .target(name: "MoonraftBase", path: "Sources/Common/Base"),
+        .target(
+            name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/Formats",
+            swiftSettings: coldPathSettings),
+        .target(
+            name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire",
+            swiftSettings: coldPathSettings),
+
+        // Support: threads, text, TOML, cryptography, metrics and logging.
+        .target(
+            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts",
+            swiftSettings: coldPathSettings),
         .target(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
@@ -93,7 +106,8 @@ let package = Package(
             dependencies: ["MoonraftBase"],
             path: "Sources/Support/Metrics"),
         .target(
-            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
+            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress",
+            swiftSettings: coldPathSettings),
         .target(
             name: "MoonraftTOML",
             dependencies: ["MoonraftBase", "MoonraftText"],
@@ -102,6 +116,9 @@ let package = Package(
             name: "MoonraftText",
             dependencies: ["MoonraftBase"],
             path: "Sources/Support/Text", swiftSettings: hotPathSettings),
+        .target(
+            name: "MoonraftThreads", dependencies: ["CMoonraftSupport", "MoonraftBase"],
+            path: "Sources/Support/Threads", swiftSettings: hotPathSettings),
 
         // Core: synchronous and deterministic, so the simulator runs it unchanged.
         .target(
@@ -121,8 +138,8 @@ let package = Package(
         .target(
             name: "MoonraftReplica",
             dependencies: [
-                "MoonraftBase", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftRaftCore", "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
+                "MoonraftBase", "MoonraftDisk", "MoonraftFormats", "MoonraftMVCC", "MoonraftRaftCore",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
             ],
             path: "Sources/Core/Replica",
             swiftSettings: hotPathSettings),
@@ -143,7 +160,7 @@ let package = Package(
             path: "Sources/Core/Storage",
             swiftSettings: hotPathSettings),
 
-        // Transport: connections to clients and to other members.
+        // Transport: connections to clients, to other members and to the collector of traces.
         .target(
             name: "MoonraftDNS",
             dependencies: ["CMoonraftSupport", nio, nioLocks, nioPosix],
@@ -153,8 +170,8 @@ let package = Package(
             name: "MoonraftPeering",
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftText", "MoonraftWire", nio, nioLocks, nioPosix,
+                "MoonraftFormats", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftText", "MoonraftWire", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(
@@ -169,102 +186,119 @@ let package = Package(
             name: "MoonraftTLS",
             dependencies: ["CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", nio, nioLocks, nioPosix],
             path: "Sources/Transport/TLS"),
-
-        // Plugins: the Lua runtime, its sinks and tools, and its host in a running member.
-        .target(name: "MoonraftAuditView", dependencies: ["MoonraftText"], path: "Sources/Plugins/AuditView"),
         .target(
-            name: "MoonraftPluginHost",
+            name: "MoonraftTracing",
             dependencies: [
-                "MoonraftBase", "MoonraftCallback", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks",
-                "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText",
-                "MoonraftWire", deque, logging, nio,
+                "CMoonraftCurl", "CMoonraftSupport", "MoonraftBase", "MoonraftFormats", "MoonraftMetrics",
+                "MoonraftReplica", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire",
             ],
-            path: "Sources/Plugins/Host",
-            swiftSettings: hotPathSettings),
+            path: "Sources/Transport/Tracing"),
+
+        // Plugins: the Lua runtime, its sinks and its tools. They need no running member.
+        .target(
+            name: "MoonraftAuditSearch",
+            dependencies: ["MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftText", deque],
+            path: "Sources/Plugins/AuditSearch"),
+        .target(
+            name: "MoonraftAuditView", dependencies: ["MoonraftText"], path: "Sources/Plugins/AuditView"),
         .target(
             name: "MoonraftPluginRuntime",
             dependencies: [
-                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography",
-                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks",
-                "MoonraftRPC", "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
-                "MoonraftWire",
+                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec",
+                "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftStateMachine",
+                "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire",
             ],
             path: "Sources/Plugins/Runtime",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftHTTPClient", "MoonraftLogging", "MoonraftRPC", "MoonraftTLS", "MoonraftText",
-                deque, nio, nioHTTP1, nioPosix,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftHTTPClient", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads", deque, nio,
+                nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginTools",
             dependencies: [
-                "CMoonraftLua", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", deque,
+                "CMoonraftLua", "MoonraftBase", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
+                "MoonraftPluginSinks", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
-            path: "Sources/Plugins/Tools"),
+            path: "Sources/Plugins/Tools",
+            swiftSettings: coldPathSettings),
 
         // Server: a running member and its API.
         .target(
             name: "MoonraftAPI",
             dependencies: [
-                "CMoonraftConsole", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCallback", "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk",
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
-                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftTracing",
-                "MoonraftWire", deque, logging, nio, nioLocks, nioPosix, protobuf,
+                "CMoonraftConsole", "CMoonraftSupport", "MoonraftAPIOptions", "MoonraftAdminWire",
+                "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBolt",
+                "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
+                "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftThreads", "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioHTTP1, nioLocks, nioPosix,
+                protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
         .target(
+            name: "MoonraftAPIOptions",
+            dependencies: [
+                "MoonraftAdminWire", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftPeering", "MoonraftRPC",
+                "MoonraftStateMachine", "MoonraftThreads", "MoonraftTracing", nio,
+            ],
+            path: "Sources/Server/APIOptions"),
+        .target(
             name: "MoonraftBackup",
             dependencies: [
                 "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftBolt",
-                "MoonraftCallback", "MoonraftCryptography", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire",
+                "MoonraftCryptography", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftText", "MoonraftThreads", "MoonraftWire",
             ],
             path: "Sources/Server/Backup"),
         .target(
             name: "MoonraftDiagnosis",
             dependencies: [
-                "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC", "MoonraftReplica",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque,
+                "MoonraftAdminWire", "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC",
+                "MoonraftReplica", "MoonraftText", deque,
             ],
-            path: "Sources/Server/Diagnosis"),
-        .target(
-            name: "MoonraftTracing",
-            dependencies: [
-                "CMoonraftCurl", "MoonraftBase", "MoonraftFormats", "MoonraftMetrics", "MoonraftNode",
-                "MoonraftReplica",
-                "MoonraftSettings", "MoonraftTOML", "MoonraftWire",
-            ],
-            path: "Sources/Server/Tracing"),
+            path: "Sources/Server/Diagnosis",
+            swiftSettings: coldPathSettings),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
         .target(name: "CMoonraftConsole", path: "Sources/Server/Console", exclude: ["pages"]),
         .target(
             name: "MoonraftNode",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCallback", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", deque,
+                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads", deque,
             ],
             path: "Sources/Server/Node",
             swiftSettings: hotPathSettings),
         .target(
+            name: "MoonraftPluginHost",
+            dependencies: [
+                "MoonraftAdminWire", "MoonraftBase", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftRPC",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", "MoonraftThreads", "MoonraftWire", deque,
+                logging, nio,
+            ],
+            path: "Sources/Server/PluginHost",
+            swiftSettings: hotPathSettings),
+
+        // Configuration: fills the options of the components from files, flags and variables.
+        .target(
             name: "MoonraftSettings",
             dependencies: [
-                "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftMVCC", "MoonraftPeering",
-                "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTOML",
-                "MoonraftText", nio, yams,
+                "CMoonraftYAML", "MoonraftAPIOptions", "MoonraftBackup", "MoonraftBase", "MoonraftCryptography",
+                "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftLogging", "MoonraftMVCC", "MoonraftNode",
+                "MoonraftPeering", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftTracing", nio,
             ],
-            path: "Sources/Server/Settings"),
+            path: "Sources/Configuration/Settings",
+            swiftSettings: coldPathSettings),
 
         // Client: the library for Swift programs. Of our targets, it uses only the generated messages.
         .target(
@@ -273,7 +307,8 @@ let package = Package(
                 "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, metrics, nio, nioHTTP2,
                 nioPosix, nioSSL, nioTLS, protobuf, serviceLifecycle, tracing,
             ],
-            path: "Sources/Client/Moonraft"),
+            path: "Sources/Client/Moonraft",
+            swiftSettings: coldPathSettings),
         .target(
             name: "MoonraftTesting",
             dependencies: ["Moonraft", nio, nioPosix, subprocess, system],
@@ -290,60 +325,65 @@ let package = Package(
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAuditView",
-                "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics",
-                "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML", "MoonraftText",
-                "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1, nioPosix, protobuf,
+                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAdminWire",
+                "MoonraftAuditView", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
+                "MoonraftDisk", "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftMetrics", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML",
+                "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1,
+                nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
-            swiftSettings: hotPathSettings),
+            swiftSettings: hotPathSettings + coldPathSettings),
         // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
         .executableTarget(
             name: "MoonraftServer",
             dependencies: [
-                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
-                "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDiagnosis", "MoonraftDisk", "MoonraftLogging", "MoonraftMetrics", "MoonraftNode",
-                "MoonraftPeering", "MoonraftPluginHost",
+                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAPIOptions", "MoonraftAccounts",
+                "MoonraftAdminWire", "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase",
+                "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk",
+                "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
                 "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
                 "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftTracing", "MoonraftWire",
-                argumentParser,
-                logging, nio, nioPosix, protobuf,
+                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftTracing",
+                "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
             ],
-            path: "Sources/Programs/moonraft"),
+            path: "Sources/Programs/moonraft",
+            swiftSettings: coldPathSettings),
         .executableTarget(
             name: "moonraft-sim",
             dependencies: ["MoonraftBase", "MoonraftSimulation", argumentParser],
             path: "Sources/Programs/moonraft-sim"),
+        .target(name: "MoonraftPrograms", dependencies: ["MoonraftServer", "moonctl"], path: "Sources/Programs/Both"),
 
         // Tests
         .target(
             name: "MoonraftBlockingClient",
-            dependencies: ["MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
+            dependencies: ["MoonraftBase", "MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
             path: "Tests/BlockingClient"),
         .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua"),
         .systemLibrary(name: "CMoonraftSpawn", path: "Tests/CSpawn"),
         .target(name: "MoonraftShell", dependencies: ["CMoonraftSpawn"], path: "Tests/Shell"),
+        .target(name: "MoonraftTestScale", path: "Tests/Scale"),
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
-                "MoonraftAPI", "MoonraftBase", "MoonraftBlockingClient", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftTOML", "MoonraftWire", logging, nio, protobuf,
+                "MoonraftAPI", "MoonraftAPIOptions", "MoonraftAdminWire", "MoonraftBase", "MoonraftBlockingClient",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering",
+                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftTOML", "MoonraftThreads", "MoonraftWire", logging, nio, nioLocks,
+                protobuf,
             ],
             path: "Tests/APITests"),
         .testTarget(
             name: "MoonraftBackupTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography",
+                "MoonraftDisk", "MoonraftKVCodec", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftText", "MoonraftThreads", "MoonraftWire",
             ],
             path: "Tests/BackupTests"),
         .testTarget(
             name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/BoltTests"),
-        .testTarget(name: "MoonraftCallbackTests", dependencies: ["MoonraftCallback"], path: "Tests/CallbackTests"),
         .testTarget(
             name: "MoonraftCryptographyTests",
             dependencies: ["MoonraftCryptography", "MoonraftText"],
@@ -352,7 +392,10 @@ let package = Package(
             name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix], path: "Tests/DNSTests"),
         .testTarget(
             name: "MoonraftDiagnosisTests",
-            dependencies: ["MoonraftBase", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftRPC", "MoonraftWire"],
+            dependencies: [
+                "MoonraftAdminWire", "MoonraftBase", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftRPC",
+                "MoonraftWire",
+            ],
             path: "Tests/DiagnosisTests"),
         .testTarget(
             name: "MoonraftTracingTests", dependencies: ["MoonraftSettings", "MoonraftTracing"],
@@ -361,8 +404,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftLibraryTests",
             dependencies: [
-                "Moonraft", "MoonraftTesting", "MoonraftWire", inMemoryTracing, logging, metricsTestKit, nio, nioPosix,
-                serviceLifecycle, subprocess,
+                "Moonraft", "MoonraftTesting", "MoonraftWire", inMemoryTracing, logging, metrics, metricsTestKit, nio,
+                nioPosix, serviceLifecycle, subprocess, tracing,
             ],
             path: "Tests/LibraryTests",
             exclude: ["testdata"]),
@@ -370,7 +413,7 @@ let package = Package(
             name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/LoggingTests"),
         .testTarget(
             name: "MoonraftMVCCTests",
-            dependencies: ["MoonraftKVCodec", "MoonraftMVCC"],
+            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", "MoonraftTestScale"],
             path: "Tests/MVCCTests",
             exclude: ["testdata"]),
         .testTarget(name: "MoonraftMetricsTests", dependencies: ["MoonraftMetrics"], path: "Tests/MetricsTests"),
@@ -386,24 +429,25 @@ let package = Package(
             name: "MoonraftNodeTests",
             dependencies: [
                 "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
+                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftText", "MoonraftThreads",
             ],
             path: "Tests/NodeTests"),
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftPeering",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", nio, nioLocks, nioPosix,
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTestScale", nio,
+                nioLocks, nioPosix,
             ],
             path: "Tests/PeeringTests"),
         .testTarget(
             name: "MoonraftPluginRuntimeTests",
             dependencies: [
-                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditView", "MoonraftBase",
-                "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftStateMachine", "MoonraftTOML",
-                "MoonraftText",
+                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditSearch", "MoonraftAuditView",
+                "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC",
+                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
+                "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
             path: "Tests/PluginRuntimeTests"),
         .testTarget(
@@ -414,13 +458,13 @@ let package = Package(
         .testTarget(
             name: "MoonraftRPCTests",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBlockingClient", "MoonraftHTTPClient", "MoonraftRPC", nio,
-                nioEmbedded, nioHTTP1, nioLocks, nioPosix,
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient", "MoonraftHTTPClient",
+                "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
             ],
             path: "Tests/RPCTests"),
         .testTarget(
             name: "MoonraftRaftCoreTests",
-            dependencies: ["MoonraftBase", "MoonraftRaftCore"],
+            dependencies: ["MoonraftBase", "MoonraftRaftCore", "MoonraftTestScale"],
             path: "Tests/RaftCoreTests",
             exclude: ["testdata"]),
         .testTarget(
@@ -433,20 +477,22 @@ let package = Package(
         .testTarget(
             name: "MoonraftSettingsTests",
             dependencies: [
-                "MoonraftBase", "MoonraftDNS", "MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftTOML",
-                "MoonraftText", logging,
+                "MoonraftAPIOptions", "MoonraftBase", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftLogging",
+                "MoonraftRPC", "MoonraftSettings", "MoonraftTOML", "MoonraftText", logging,
             ],
             path: "Tests/SettingsTests"),
         .testTarget(
             name: "MoonraftSimulationTests",
             dependencies: [
                 "MoonraftBase", "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
-                "MoonraftStateMachine",
+                "MoonraftStateMachine", "MoonraftTestScale",
             ],
             path: "Tests/SimulationTests"),
         .testTarget(
             name: "MoonraftStateMachineTests",
-            dependencies: ["MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine"],
+            dependencies: [
+                "MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine", "MoonraftTestScale",
+            ],
             path: "Tests/StateMachineTests"),
         .testTarget(
             name: "MoonraftStorageTests",
@@ -462,6 +508,8 @@ let package = Package(
             ],
             path: "Tests/TLSTests"),
         .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/TextTests"),
+        .testTarget(
+            name: "MoonraftThreadsTests", dependencies: ["MoonraftThreads"], path: "Tests/ThreadsTests"),
         .testTarget(name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/WireTests"),
     ]
 )
@@ -482,7 +530,6 @@ var nioWebSocket: Target.Dependency { .product(name: "NIOWebSocket", package: "s
 var argumentParser: Target.Dependency { .product(name: "ArgumentParser", package: "swift-argument-parser") }
 var deque: Target.Dependency { .product(name: "DequeModule", package: "swift-collections") }
 var heap: Target.Dependency { .product(name: "HeapModule", package: "swift-collections") }
-var yams: Target.Dependency { .product(name: "Yams", package: "Yams") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
 var metrics: Target.Dependency {
@@ -515,8 +562,9 @@ var grpcTransport: Target.Dependency {
     let moonctl = all.filter { $0.name == "moonctl" }.map {
         Target.target(name: $0.name, dependencies: $0.dependencies, path: $0.path, exclude: ["Moonctl.swift"])
     }
-    let libraries = all.filter { $0.type != .executable && !$0.isTest } + moonctl
-    for target in libraries where target.type != .system && !["MoonraftFormats", "MoonraftWire"].contains(target.name) {
+    let libraries = all.filter { $0.type != .executable && !$0.isTest && $0.name != "MoonraftPrograms" } + moonctl
+    let generated = ["MoonraftAdminWire", "MoonraftFormats", "MoonraftWire"]
+    for target in libraries where target.type != .system && !generated.contains(target.name) {
         target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
         target.cSettings =
             (target.cSettings ?? [])
@@ -525,11 +573,11 @@ var grpcTransport: Target.Dependency {
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
         dependencies: [
-            "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAccounts", "MoonraftAuditView",
-            "MoonraftBackup", "MoonraftBase", "MoonraftBlockingClient",
-            "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftFormats",
-            "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode",
-            "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
+            "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAPIOptions",
+            "MoonraftAccounts", "MoonraftAdminWire", "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup",
+            "MoonraftBase", "MoonraftBlockingClient", "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis",
+            "MoonraftDisk", "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
+            "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",
             "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML",
             "MoonraftText", "MoonraftTracing", "MoonraftWire", "moonctl", logging, nio, nioEmbedded, nioHTTP1, nioPosix,

@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-flags=()
+flags=(-Xswiftc -use-ld=lld)
 for flag in -whole-module-optimization -num-threads 2 -disable-batch-mode -no-emit-module-separately-wmo; do
     flags+=(-Xswiftc "$flag")
 done

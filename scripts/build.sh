@@ -1,23 +1,45 @@
 #!/usr/bin/env bash
-# Builds the release and copies the programs to bin/. Arguments name the programs; by default all three.
+# Makes a release build, and copies the programs to bin/.
+#
+#   build.sh           moonraft and moonctl
+#   build.sh PROGRAM   only moonraft, moonctl or moonraft-sim
+#   build.sh --full    moonraft and moonctl as packages and images have them
+#
+# Only a full build has debug information, and optimises the code that no frequent request passes (Package.swift).
 #
 # The Swift runtime is linked statically, so the programs also run on a machine without Swift.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# `moonraft version` prints it.
-MOONRAFT_COMMIT="$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)"
-export MOONRAFT_COMMIT
+if [ "${1:-}" = --full ]; then
+    shift
+    scratch=.build-full
+    flags=()
+    unset MOONRAFT_QUICK_BUILD
+else
+    scratch=.build-release
+    flags=(-debug-info-format none)
+    export MOONRAFT_QUICK_BUILD=1
+    [ -d "$scratch" ] ||
+        echo "The first build takes about 12 minutes on two cores, and 5 more with moonctl. Later builds compile only what has changed."
+fi
+case "$*" in
+    "" | "moonraft moonctl") programs=(moonraft moonctl) flags+=(--target MoonraftPrograms) ;;
+    moonraft | moonctl | moonraft-sim) programs=("$1") flags+=(--product "$1") ;;
+    *) echo "usage: build.sh [--full] [moonraft | moonctl | moonraft-sim]" >&2 && exit 2 ;;
+esac
+mkdir -p bin "$scratch"
 
-[ $# -gt 0 ] || set -- moonraft moonctl moonraft-sim
-mkdir -p bin
-[ -d .build-release ] || echo "The first build takes about 20 minutes on two cores, and 10 more with moonctl. Later builds compile only what has changed."
+# `moonraft version` prints the commit. It is in a file, because SwiftPM plans the build again when a variable changes.
+export MOONRAFT_COMMIT_HEADER="$PWD/$scratch/commit.h"
+definition="#define MOONRAFT_COMMIT \"$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)\""
+grep -qsFx "$definition" "$MOONRAFT_COMMIT_HEADER" || echo "$definition" >"$MOONRAFT_COMMIT_HEADER"
 
 # The optimiser works on a whole module at a time, and SwiftPM prints nothing meanwhile.
 report_progress() {
     local modules
     while sleep 30 && kill -0 $$ 2>/dev/null; do
-        modules="$(grep -lzFs -- "$PWD/.build-release" /proc/[0-9]*/cmdline | xargs -r cat 2>/dev/null | tr '\0' '\n' |
+        modules="$(grep -lzFs -- "$PWD/$scratch" /proc/[0-9]*/cmdline | xargs -r cat 2>/dev/null | tr '\0' '\n' |
             sed -n '/^-module-name$/{n;p}' | sort -u | paste -sd ' ')" || true
         printf '\n%d:%02d elapsed%s\n' $((SECONDS / 60)) $((SECONDS % 60)) "${modules:+; compiling $modules}"
     done
@@ -27,10 +49,8 @@ if [ -t 1 ]; then
     trap 'kill $!' EXIT
 fi
 
-number=0
-for program in "$@"; do
-    echo "Building $program ($((++number)) of $#)"
-    scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path .build-release --product "$program"
+scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path "$scratch" "${flags[@]}"
+for program in "${programs[@]}"; do
     # A new file replaces the old one, so a running member keeps the file from which it started.
-    cp --remove-destination ".build-release/release/$program" bin/
+    cp --remove-destination "$scratch/release/$program" bin/
 done

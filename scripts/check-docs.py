@@ -134,7 +134,7 @@ def check_plugin_events():
     for row in re.findall(r"^\| ((?:`[a-z_]+`(?:, )?)+) \|.*\|$", section.split("| Other event |", 1)[1], re.M):
         described |= set(re.findall(r"`([a-z_]+)`", row))
     made = set()
-    for source in (ROOT / "Sources/Plugins/Host").rglob("*.swift"):
+    for source in (ROOT / "Sources/Server/PluginHost").rglob("*.swift"):
         made |= set(re.findall(r'(?:^\s+|: )type = "([a-z_]+)"$', source.read_text(encoding="utf-8"), re.M))
     for name in sorted(made - described):
         fault(page, f"the event {name} is not described")

@@ -111,8 +111,8 @@ def check_words(path, text):
 
 def unused_settings():
     """A setting that only its own table mentions is accepted, and then ignored."""
-    declared = ROOT / "Sources/Server/Settings/NodeConfiguration.swift"
-    readers = [path for directory in ("Programs/moonraft", "Server/Settings", "Server/Tracing") for path in (ROOT / "Sources" / directory).rglob("*.swift")
+    declared = ROOT / "Sources/Configuration/Settings/NodeConfiguration.swift"
+    readers = [path for directory in ("Programs/moonraft", "Configuration/Settings", "Transport/Tracing") for path in (ROOT / "Sources" / directory).rglob("*.swift")
                if not path.name.startswith("Setting+")]
     used = set(re.findall(r"(?<!var )\b\w+", "".join(re.sub(r"//.*", "", path.read_text()) for path in readers)))
     for match in re.finditer(r"package var (\w+)", declared.read_text()):

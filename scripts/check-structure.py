@@ -4,8 +4,7 @@
 A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
 type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
 
-It also rejects uses of a higher directory by a lower one, in the modules whose directories the source map lists, and
-imports that a directory of Sources may not have.
+It also rejects uses of a higher directory by a lower one, in the modules whose directories the source map lists.
 
     scripts/check-structure.py                      all modules
     scripts/check-structure.py --except API,RPC     all modules but these
@@ -17,18 +16,6 @@ import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-# The directories of Sources whose modules each directory may import, besides its own.
-MAY_IMPORT = {
-    "System": set(),
-    "Common": set(),
-    "Support": {"System", "Common"},
-    "Core": {"System", "Common"},
-    "Transport": {"System", "Common", "Support", "Core"},
-    "Plugins": {"System", "Common", "Support", "Core", "Transport", "Server"},
-    "Server": {"System", "Common", "Support", "Core", "Transport", "Plugins"},
-    "Client": {"Common"},
-    "Programs": {"System", "Common", "Support", "Core", "Transport", "Plugins", "Server", "Client"},
-}
 DECLARED = re.compile(
     r"^(?:@\w+(?:\([^)]*\))? +)*(?:(?:package|public|internal|final|indirect|private|fileprivate|nonisolated) +)*"
     r"(struct|class|enum|protocol|actor|typealias|func) +(\w+)", re.M)
@@ -100,16 +87,6 @@ def upward_uses():
                         path.relative_to(ROOT), ", ".join(sorted(names)), other.relative_to(module))
 
 
-def forbidden_imports():
-    manifest = (ROOT / "Package.swift").read_text()
-    directories = dict(re.findall(r'name: "([\w-]+)",\s*(?:dependencies: \[[^]]*\],\s*)?path: "Sources/(\w+)/', manifest))
-    for path in sorted((ROOT / "Sources").rglob("*.swift")):
-        own = path.relative_to(ROOT).parts[1]
-        for module in re.findall(r"^ *import (?:\w+ )?(\w+)", path.read_text(), re.M):
-            if directories.get(module, own) not in MAY_IMPORT[own] | {own}:
-                yield "%s imports %s, but %s may not use %s" % (path.relative_to(ROOT), module, own, directories[module])
-
-
 def main():
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--except", dest="excluded", default="", help="modules, separated by commas")
@@ -133,7 +110,7 @@ def main():
                 if options.word in str(path):
                     for other, names in sorted(found.items()):
                         print("%s -> %s: %s" % (path.relative_to(ROOT), other.relative_to(module), ", ".join(sorted(names))))
-    for fault in [*upward_uses(), *forbidden_imports()]:
+    for fault in upward_uses():
         failed = True
         print(fault)
     return failed

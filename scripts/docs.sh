@@ -4,5 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/install-deps.sh
-UPDATE_REFERENCE=1 swift test --filter 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
+scripts/build-tests.sh
+UPDATE_REFERENCE=1 scripts/test-unit.sh 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
 exec python3 scripts/check-docs.py

@@ -2,7 +2,7 @@
 # Builds the release and writes two container images into dist/, as OCI archives. It needs no engine, registry or root.
 #
 #   image.sh              builds first
-#   image.sh --no-build   packs what was built last
+#   image.sh --no-build   packs the last full build
 #
 #   MOONRAFT_PROGRAMS     a directory with `moonraft` and `moonctl` to pack instead; nothing is built then
 #
@@ -27,7 +27,7 @@ if [ -n "${MOONRAFT_PROGRAMS:-}" ]; then
     for program in moonraft moonctl; do strip -o "$work/bin/$program" "$MOONRAFT_PROGRAMS/$program"; done
     if cmp -s "$work/bin/moonraft" "$work/bin/moonctl"; then ln -sf moonraft "$work/bin/moonctl"; fi
 else
-    if [ "${1:-}" != --no-build ]; then scripts/build.sh; fi
+    if [ "${1:-}" != --no-build ]; then scripts/build.sh --full; fi
     scripts/link-program.sh "$work/bin/moonraft"
     strip "$work/bin/moonraft"
     ln -s moonraft "$work/bin/moonctl"

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Links server and client into one program, whose name decides what it is (deploy/program.c). They share most of their
-# code, the Swift runtime and Foundation, so this nearly halves the size. It links the last release build.
+# code, the Swift runtime and Foundation, so this nearly halves the size. It links the last full build.
 #
 #   link-program.sh FILE
 set -euo pipefail
 program="$(realpath --canonicalize-missing "${1:?name the file to write}")"
 cd "$(dirname "$0")/.."
 
-products=.build-release/release
+products=.build-full/release
+[ -x "$products/moonctl" ] || { echo "there is no full build; run scripts/build.sh --full" >&2; exit 1; }
 work="$(mktemp --directory)"
 trap 'rm -rf "$work"' EXIT
 
@@ -15,6 +16,6 @@ sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonc
     >"$work/objects"
 clang -O2 -c deploy/program.c -o "$work/program.o"
 swiftc -static-stdlib -emit-executable -o "$program" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
-    -lcrypt -lcrypto -lcurl -lexpat -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz -lzstd \
+    -lcrypt -lcrypto -lcurl -lexpat -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lyaml -lz -lzstd \
     2>"$work/linker.log" ||
     { cat "$work/linker.log"; exit 1; }

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Checks form: the formatter's rules (generated files opt out by themselves), and a few rules it does not know.
+#
+#   lint.sh --changed   the formatter, which is the slow part, reads only the files that differ from the last commit
 set -uo pipefail
 cd "$(dirname "$0")/.."
 status=0
 
-scripts/swift-format.sh lint --strict || status=1
+scripts/swift-format.sh "$@" lint --strict || status=1
 
 # $1: what is wrong, $2: pattern, the rest: where to look.
 forbid() {
@@ -25,6 +27,9 @@ forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*
 for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh Tests/programs/*.sh; do
     if [ -e "$script" ]; then bash -n "$script" || status=1; fi
 done
+
+# The layers of the targets, and their imports.
+scripts/check-targets.py || status=1
 
 # Large cycles of files, and directories that use a higher one.
 scripts/check-structure.py || status=1

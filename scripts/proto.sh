@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates Swift code with protoc and the plugin of the swift-protobuf version in Package.swift: Sources/Common/Wire from
-# proto/, and Sources/Common/Formats from proto/formats/. The result is committed, so that a build needs neither tool.
+# Generates Swift code with protoc and the plugin of the swift-protobuf version in Package.swift: Wire and AdminWire in
+# Sources/Common from proto/, and Formats from proto/formats/. The result is committed, so that a build needs neither tool.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -20,15 +20,20 @@ generate() {
         --swift_opt=Visibility=Package --swift_opt=FileNaming=DropPath "$@"
 }
 
-# The formats use messages of the API, so the generator must know their module.
+admin=(proto/console.proto proto/diagnosis.proto proto/inspection.proto)
+wire=()
+for file in proto/*.proto; do [[ " ${admin[*]} " == *" $file "* ]] || wire+=("$file"); done
+
+# The other modules use messages of Wire, so the generator must know their module.
 mappings=.build-tools/modules.txt
 mkdir -p .build-tools Sources/Common/Formats
 {
     echo 'mapping { module_name: "MoonraftWire"'
-    for file in proto/*.proto; do echo "proto_file_path: \"${file#proto/}\""; done
+    for file in "${wire[@]}"; do echo "proto_file_path: \"${file#proto/}\""; done
     echo '}'
 } >"$mappings"
 
-generate Sources/Common/Wire proto/*.proto
+generate Sources/Common/Wire "${wire[@]}"
+generate Sources/Common/AdminWire --swift_opt=ProtoPathModuleMappings="$mappings" "${admin[@]}"
 generate Sources/Common/Formats --swift_opt=ProtoPathModuleMappings="$mappings" proto/formats/*.proto
 git --no-pager diff --stat -- Sources/Common

@@ -53,7 +53,7 @@ helm="$(scripts/helm.sh 4)"
 python="$(scripts/venv.sh release)"
 
 # ---- the files ----
-[ -n "${MOONRAFT_NO_BUILD:-}" ] || scripts/build.sh
+[ -n "${MOONRAFT_NO_BUILD:-}" ] || scripts/build.sh --full
 rm -rf dist
 scripts/package.sh --no-build
 scripts/image.sh --no-build

@@ -47,16 +47,11 @@ def vendored_libraries():
     def find(pattern, path):
         return ".".join(re.findall(pattern, path.read_text())) or sys.exit("%s names no version" % path)
 
-    checkouts = ROOT / ".build-release/checkouts"
+    checkouts = ROOT / ".build-full/checkouts"
     for file in checkouts.glob("*/Sources/*BoringSSL/hash.txt"):
         yield library(PackageURL("github", "google", "boringssl", find(r"revision (\w+)", file)))
     header = checkouts / "swift-nio/Sources/CNIOLLHTTP/include/c_nio_llhttp.h"
     yield library(PackageURL("github", "nodejs", "llhttp", "v" + find(r"#define LLHTTP_VERSION_\w+ (\d+)", header)))
-    # Yams does not record which version it has copied.
-    yield library(PackageURL("github", "yaml", "libyaml"))
-    runtime = Path(json.loads(output("swift", "-print-target-info"))["paths"]["runtimeResourcePath"])
-    version = find(r'#define U_ICU_VERSION "(.*)"', runtime / "_foundation_unicode/uvernum.h")
-    yield library(PackageURL("github", "unicode-org", "icu", "release-" + version.replace(".", "-")))
 
 
 def owner(path):

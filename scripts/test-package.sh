@@ -15,7 +15,7 @@ if [ -e dist/SHA256SUMS.asc ]; then
     echo "dist/ has a signed release, which is tested as it is"
 else
     # Never test an older build than the one in bin/.
-    if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh --no-build; fi
+    if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh; fi
     scripts/image.sh --no-build
 fi
 package="$(ls "$PWD"/dist/moonraft_*.deb)"
@@ -23,8 +23,8 @@ architecture="$(dpkg --print-architecture)"
 work="$PWD/.build-package"
 pristine="$work/root"
 root="$work/test"
-# Yams imports all of Foundation, whose ICU data and code add about 50 MB to a static link.
-maximum_size_kb=140000
+# A dependency that imports all of Foundation would exceed this, because ICU adds about 50 MB to a static link.
+maximum_size_kb=95000
 
 say() { printf '\n== %s\n' "$*"; }
 fail() { printf 'FAILED: %s\n' "$*" >&2; exit 1; }

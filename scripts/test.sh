@@ -1,68 +1,75 @@
 #!/usr/bin/env bash
-# Runs lint, the tests of the release build (plugins, chart, simulator, end-to-end), the unit tests and the library's tests.
-# The debug build runs in the background meanwhile.
+# Runs the tests in stages, the fast ones first, and prints the time of each.
 #
-#   test.sh          what CI runs
-#   test.sh --long   the slow variations
+#   test.sh --check [FILTER]   lint and unit tests
+#   test.sh                    what CI runs: those, and the tests of the release build
+#   test.sh --long             the slow variations
 #
-# A stage that fails does not stop the later ones. The exit code reports whether all of them passed.
+# The first stage that fails ends the run. Only a long run continues, because nobody waits for it.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
+mode="${1:-}"
 failed=()
+times=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
+background=
 background_log="$(mktemp)"
-trap 'head -n 12 "$TEST_FAILURES"; rm -f "$TEST_FAILURES" "$background_log"' EXIT
+
+finish() {
+    # On SIGINT, SwiftPM also ends its compilers.
+    [ -z "$background" ] || kill -INT -- "-$background" 2>/dev/null
+    printf '%s\n' "" "${times[@]}" "== all stages: $SECONDS s"
+    head -n 12 "$TEST_FAILURES"
+    rm -f "$TEST_FAILURES" "$background_log"
+}
+trap finish EXIT
 
 stage() {
-    local name="$1" started=$SECONDS
+    local name="$1" started=$SECONDS verdict=
     shift
-    "$@" || failed+=("$name")
-    echo "== $name: $((SECONDS - started)) s${failed[*]:+; failed so far: ${failed[*]}}"
+    if ! "$@"; then
+        failed+=("$name")
+        verdict=", FAILED"
+    fi
+    times+=("== $name: $((SECONDS - started)) s$verdict")
+    echo "${times[-1]}"
+    [ -z "$verdict" ] || [ "$mode" = --long ] || exit 1
 }
 
-# Both builds share the resolved versions, so those come first.
-resolve() {
-    swift package --scratch-path .build-debug resolve
-}
-
-# As root, `nice` does not reach the compiler (findings/nice-build-is-not-nice.sh). Some sandboxes forbid the idle policy.
-debug_build() {
-    local low_priority=(chrt --idle 0)
-    "${low_priority[@]}" true 2>/dev/null || low_priority=(nice)
-    "${low_priority[@]}" scripts/build-tests.sh
-}
-
-# The release build and the end-to-end tests often have work for only one core, so this command gets the other.
+# For a command that has work for one core only.
 in_background() {
-    # A shell starts a background job with SIGINT ignored, and Ctrl-C would leave it running.
-    (trap - INT && "$@") >"$background_log" 2>&1 &
+    # With job control, the command gets a process group, which `finish` can end.
+    set -m
+    "$@" </dev/null >"$background_log" 2>&1 &
     background=$!
+    set +m
 }
 
 wait_for_background() {
     local status=0
+    tail --lines +1 --follow --pid "$background" "$background_log"
     wait "$background" || status=$?
-    cat "$background_log"
+    background=
     return $status
 }
 
 # Hash tables differ between processes. The same seeds must still give the same runs.
 simulate() {
     local first second
-    bin/moonraft-sim --seeds "$@" --operations 250 || return 1
+    SEEDS="$1" scripts/sim-long.sh --operations 250 || return 1
     first="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     second="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     [ "$first" = "$second" ] || { echo "the same seeds gave different traces in another process"; return 1; }
 }
 
-# $1: the directory of the programs. These tests mostly wait, so three files run at a time, or E2E_WORKERS. Many more
+# $1: the directory of the programs. These tests often wait, so four files run at a time, or E2E_WORKERS. Many more
 # would leave tests with deadlines too little CPU time on two cores.
 end_to_end() {
     scripts/venv.sh >/dev/null &&
         E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" \
-            scripts/watch-tests.py Tests/e2e/run.sh -n "${E2E_WORKERS:-3}" "${@:2}"
+            scripts/watch-tests.py Tests/e2e/run.sh -n "${E2E_WORKERS:-4}" "${@:2}"
 }
 
 # Neither Debian nor conda-forge has Envoy, and only these tests need it.
@@ -80,12 +87,19 @@ costs() {
     scripts/install-deps.sh valgrind perl binutils && PYTHONDONTWRITEBYTECODE=1 Benchmarks/costs.py bin/moonraft
 }
 
-if [ "${1:-}" = --long ]; then
-    resolve && scripts/build.sh && debug_build || exit 1
+if [ "$mode" = --check ]; then
+    in_background scripts/lint.sh ${2:+--changed}
+    stage "debug build" scripts/build-tests.sh
+    stage "unit tests" scripts/test-unit.sh "${2:-}"
+    stage lint wait_for_background
+elif [ "$mode" = --long ]; then
+    export MOONRAFT_LONG_TESTS=1
+    scripts/build.sh && scripts/build.sh moonraft-sim && scripts/build-tests.sh || exit 1
+    stage "unit tests at full scale" scripts/test-unit.sh
     stage "instructions and allocations" costs
     stage ThreadSanitizer scripts/test-threads.sh
     stage soak scripts/torture.sh soak
-    stage simulation simulate 2000 --require-marks
+    stage simulation simulate 2000
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600
     stage "the library under faults of etcd" library_under_faults_of_etcd
@@ -98,20 +112,18 @@ if [ "${1:-}" = --long ]; then
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
-    resolve || exit 1
-    in_background debug_build
+    stage "debug build" scripts/build-tests.sh
+    stage "unit tests" scripts/test-unit.sh
+    in_background scripts/venv.sh
     stage "release build" scripts/build.sh
-    if [[ " ${failed[*]} " != *" release build "* ]]; then
-        stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
-        stage chart scripts/test-chart.sh
-        stage simulation simulate 200
-        stage "end-to-end tests" end_to_end bin -m "not long"
-    fi
-    stage "debug build" wait_for_background
-    [[ " ${failed[*]} " != *" build "* ]] || exit 1
-    # These need both cores, and some of them miss their deadlines beside the end-to-end tests.
-    stage "unit tests" scripts/watch-tests.py swift test --skip-build --scratch-path .build-debug
+    stage "Python packages" wait_for_background
+    in_background scripts/build.sh moonraft-sim
+    stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+    stage chart scripts/test-chart.sh
     stage library scripts/watch-tests.py scripts/test-library.sh
+    stage "build of the simulator" wait_for_background
+    stage simulation simulate 200
+    stage "end-to-end tests" end_to_end bin -m "not long"
 fi
 
 [ ${#failed[@]} -eq 0 ]

@@ -1,7 +1,7 @@
 // The course of a request through its checks, without a node.
 
+import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 import Testing
 
 @testable import MoonraftAPI

@@ -1,7 +1,7 @@
 // What audit records say about requests, and that no call goes without one.
 
 import Foundation
-import MoonraftRPC
+import MoonraftBase
 import MoonraftWire
 import Testing
 

@@ -1,10 +1,11 @@
 // What the console receives: statistics of the member, and the activity of its clients and plugins.
 
 import Foundation
+import MoonraftAPIOptions
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftNode
 import MoonraftStateMachine
-import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI

@@ -1,6 +1,7 @@
 // The queues behind locks and elections: who comes next, who leaves, and what observers hear.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire

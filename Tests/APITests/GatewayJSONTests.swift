@@ -1,7 +1,7 @@
 // Requests in JSON become the messages that a gRPC client would send, and responses become the JSON that etcd writes.
 
 import Foundation
-import MoonraftRPC
+import MoonraftBase
 import MoonraftWire
 import SwiftProtobuf
 import Testing

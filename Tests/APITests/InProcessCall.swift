@@ -1,6 +1,7 @@
 // A call without a socket. It can come from any address with any certificate, and its client reads only when the test
 // says so.
 
+import MoonraftBase
 import NIOCore
 import SwiftProtobuf
 import Synchronization

@@ -1,6 +1,8 @@
 // Limits hold, and what counts towards them is given back.
 
 import Foundation
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftWire

@@ -1,6 +1,8 @@
 // How the user of a call is found: by password, token, signature, certificate, or a plugin.
 
 import Foundation
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftStateMachine
 import MoonraftWire
 import Testing

@@ -1,8 +1,8 @@
 // What a member serves while it has no leader, is a learner, takes data in, or is overloaded.
 
 import Foundation
+import MoonraftBase
 import MoonraftNode
-import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 import Testing

@@ -1,9 +1,11 @@
 // Each series of /metrics shows its own counter. So every counter has another value here.
 
 import Foundation
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftStateMachine
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftAPI

@@ -1,6 +1,8 @@
 // Who may make which call (docs/operating/users-and-roles.md), and what ends when a right is taken away.
 
 import Foundation
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftReplica

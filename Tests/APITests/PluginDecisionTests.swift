@@ -1,7 +1,7 @@
 // What the decisions of plugins do to requests: scope, warnings, leases, locks, and members that lack the plugins.
 
 import Foundation
-import MoonraftRPC
+import MoonraftBase
 import MoonraftWire
 import Testing
 

@@ -1,6 +1,8 @@
 // Ranges: in chunks, on which thread they are read, how long a response may be, and what the log says about them.
 
 import Foundation
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftWire

@@ -1,6 +1,7 @@
 // The operator and the auditors hear of what users and roles reject.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime

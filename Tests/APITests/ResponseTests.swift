@@ -1,6 +1,7 @@
 // What clients receive: codes that they act on, and responses that must not mix up what several clients asked for.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftKVCodec
 import MoonraftNode

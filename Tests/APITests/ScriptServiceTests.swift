@@ -1,6 +1,7 @@
 // A member runs procedures, timers and jobs, dry runs and scans, and takes the ends of keys through its scripts.
 
 import Foundation
+import MoonraftAdminWire
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire

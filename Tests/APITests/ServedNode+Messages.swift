@@ -1,6 +1,7 @@
 // What tests ask of a served node with the messages of the generated code.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftReplica

@@ -2,6 +2,8 @@
 
 import Foundation
 import Logging
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime

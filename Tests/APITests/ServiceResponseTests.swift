@@ -1,6 +1,7 @@
 // Whole responses of the services for leases, members, maintenance and shared plugins.
 
 import Foundation
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftRPC
 import MoonraftWire

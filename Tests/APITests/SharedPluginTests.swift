@@ -3,6 +3,7 @@
 import Foundation
 import Logging
 import MoonraftPluginRuntime
+import MoonraftPluginTools
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
@@ -54,7 +55,9 @@ import Testing
         _ served: ServedNode, _ body: (_ settle: () throws -> Moonraftpb_PluginListResponse) throws -> Void
     ) throws {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        let shared = SharedPlugins(try served.engine(), served.node, logger: logger) { _ in }
+        let shared = SharedPlugins(
+            try served.engine(), served.node, logger: logger, runTests: PluginTestRunner.firstFailure
+        ) { _ in }
         shared.start()
         defer { shared.stop() }
         try body {

@@ -1,8 +1,8 @@
 // Clients of etcd compare both the code and the text of an error (api/v3rpc/rpctypes/error.go).
 
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftMVCC
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import Testing

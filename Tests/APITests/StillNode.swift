@@ -3,6 +3,8 @@
 
 import Foundation
 import Logging
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime

@@ -1,6 +1,8 @@
 // What a client without a login can make the API do.
 
 import Foundation
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftStateMachine

@@ -1,6 +1,7 @@
 // Users at the API: their passwords, their errors, and what the log and plugins know of them.
 
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftRPC
 import MoonraftReplica

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRPC
 import NIOConcurrencyHelpers
 import NIOCore

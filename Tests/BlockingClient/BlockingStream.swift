@@ -1,5 +1,5 @@
 import DequeModule
-import MoonraftRPC
+import MoonraftBase
 import MoonraftText
 import NIOConcurrencyHelpers
 import NIOCore

@@ -56,7 +56,7 @@ import Testing
 
     /// bbolt finds a key by them.
     @Test func aBranchHasTheFirstKeyOfEachLeaf() {
-        #expect(words(page: 5, 13) == [5, 0, 2 << 16 | 1, 0, 32, 1, 3, 0, 17, 1, 4, 0, 3 << 8 | 1])
+        #expect(words(page: 5, 13) == [5, 0, 0x0002_0001, 0, 32, 1, 3, 0, 17, 1, 4, 0, 0x0301])
     }
 
     @Test func theLastKeyIsOnTheLastLeaf() throws {

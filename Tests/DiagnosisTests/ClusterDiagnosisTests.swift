@@ -1,5 +1,5 @@
 import Foundation
-import MoonraftWire
+import MoonraftAdminWire
 import Testing
 
 @testable import MoonraftDiagnosis

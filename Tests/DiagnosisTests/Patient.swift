@@ -1,6 +1,6 @@
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
-import MoonraftWire
 
 @testable import MoonraftDiagnosis
 @testable import MoonraftRPC

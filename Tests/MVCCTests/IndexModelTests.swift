@@ -1,6 +1,7 @@
 // Random writes, deletes and compactions, on the index and on a sorted array. The index grows and shrinks in waves, so
 // leaves split and merge, and keys get new neighbours all the time.
 
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftMVCC
@@ -150,14 +151,16 @@ private struct IndexTrial {
     }
 }
 
+private let seeds: Range<UInt64> = 0..<scaled(1, long: 4)
+
 @Suite struct IndexModelTests {
-    @Test(arguments: [0, 30, IndexLeaf.longKey - 3, 300, KeyArena.largestClass], UInt64(0)..<4)
+    @Test(arguments: [0, 30, IndexLeaf.longKey - 3, 300, KeyArena.largestClass], seeds)
     func agreesWithASortedArray(stemLength: Int, seed: UInt64) {
         var trial = IndexTrial(seed: seed, stemLength: stemLength)
         for _ in 0..<3 { trial.wave(writes: 600) }
     }
 
-    @Test(arguments: [0, 30, IndexLeaf.longKey - 3, KeyArena.largestClass], UInt64(0)..<4)
+    @Test(arguments: [0, 30, IndexLeaf.longKey - 3, KeyArena.largestClass], seeds)
     func aSavedIndexIsTheSameAndTakesMoreChanges(stemLength: Int, seed: UInt64) {
         var trial = IndexTrial(seed: seed, stemLength: stemLength)
         trial.saveAndLoad()

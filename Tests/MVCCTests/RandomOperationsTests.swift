@@ -4,6 +4,7 @@
 
 import Glibc
 import MoonraftKVCodec
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftMVCC
@@ -447,7 +448,7 @@ extension ModelQuery {
 }
 
 /// MOONRAFT_SEEDS=N runs N seeds instead of the usual few.
-private let seedCount = getenv("MOONRAFT_SEEDS").flatMap { Int(String(cString: $0)) } ?? 60
+private let seedCount = getenv("MOONRAFT_SEEDS").flatMap { Int(String(cString: $0)) } ?? scaled(8, long: 60)
 
 @Suite struct RandomOperationsTests {
     @Test(arguments: 0..<seedCount)

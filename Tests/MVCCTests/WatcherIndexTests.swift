@@ -2,6 +2,7 @@
 // while watchers come and go: compared with a plain list.
 
 import MoonraftKVCodec
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftMVCC
@@ -28,7 +29,7 @@ private func matches(_ index: WatcherIndex<Int>, _ key: Bytes) -> [WatcherGroup<
 }
 
 @Suite struct WatcherIndexTests {
-    @Test(arguments: 0..<12)
+    @Test(arguments: 0..<scaled(2, long: 12))
     func findsWhatAListFinds(_ seed: Int) {
         var random = SeededGenerator(UInt64(seed))
         let index = WatcherIndex<Int>(seed: UInt64(seed % 3))

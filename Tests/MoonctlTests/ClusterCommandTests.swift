@@ -1,6 +1,6 @@
 // Commands about members, endpoints, alarms and snapshots send what their arguments say, and report each failure.
 
-import MoonraftRPC
+import MoonraftBase
 import Testing
 
 @Suite struct ClusterCommandTests {

@@ -1,6 +1,6 @@
 // Commands about keys and leases send what their flags say, and print and end as etcdctl does.
 
-import MoonraftRPC
+import MoonraftBase
 import Testing
 
 @Suite struct KeyCommandTests {

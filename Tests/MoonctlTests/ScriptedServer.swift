@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftBase
 import MoonraftRPC
 import MoonraftWire
 import NIOPosix

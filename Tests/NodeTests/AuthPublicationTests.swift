@@ -8,6 +8,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 import Testing
 

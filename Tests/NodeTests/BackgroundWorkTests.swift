@@ -2,6 +2,7 @@
 
 import Glibc
 import MoonraftBase
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftNode

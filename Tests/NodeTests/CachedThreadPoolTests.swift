@@ -1,5 +1,5 @@
 import Foundation
-import MoonraftNode
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftBackup

@@ -3,6 +3,7 @@
 
 import MoonraftBase
 import MoonraftReplica
+import MoonraftThreads
 import Synchronization
 import Testing
 

@@ -2,6 +2,7 @@
 
 import MoonraftBase
 import MoonraftReplica
+import MoonraftThreads
 
 @testable import MoonraftNode
 

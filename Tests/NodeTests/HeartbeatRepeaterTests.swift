@@ -3,6 +3,7 @@
 import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftNode

@@ -7,6 +7,7 @@ import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftNode

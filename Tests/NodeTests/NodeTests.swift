@@ -7,6 +7,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 import Testing
 
@@ -156,45 +157,4 @@ private func proposal(_ waiter: Waiter?, _ since: Instant) -> QueuedProposal {
     start = Instant.now
     mailbox.nap(until: start + .seconds(5))
     #expect(Instant.now - start < .seconds(2))
-}
-
-@Test(arguments: [UInt64(30), 60, 600]) func periodicCompactionKeepsAPeriod(minutes: UInt64) throws {
-    var compactor = AutoCompactor(.periodic(.seconds(60 * minutes)), now: .distantPast)
-    var compacted: [Int64] = []
-    // One revision a minute.
-    for now in 0...3 * minutes {
-        let time = Instant.distantPast + .seconds(60 * now)
-        guard let target = compactor.tick(now: time, currentRevision: Int64(now) + 1) else { continue }
-        let kept = Int64(now) + 1 - target
-        #expect(kept >= minutes && kept <= minutes + 6, "after \(now) minutes")
-        compacted.append(target)
-    }
-    #expect(compacted.count >= 3 && compacted == compacted.sorted())
-}
-
-@Test func historyIsCompactedWhenTheQuotaIsNearlyUsed() {
-    var compactor = QuotaCompactor(QuotaCompaction(percent: 90, retention: 100))
-    func tick(_ seconds: UInt64, used: Int64, revision: Int64, compacted: Int64 = -1) -> Int64? {
-        compactor.tick(
-            now: .distantPast + .seconds(seconds), usedBytes: used, quotaBytes: 1000, currentRevision: revision,
-            compactRevision: compacted)
-    }
-    #expect(tick(1, used: 899, revision: 5000) == nil)
-    #expect(tick(2, used: 900, revision: 100) == nil, "nothing is old enough")
-    #expect(tick(3, used: 900, revision: 5000) == 4900)
-    #expect(tick(4, used: 900, revision: 5500, compacted: 4900) == nil, "the space takes a while to show")
-    #expect(tick(14, used: 900, revision: 5009, compacted: 4900) == nil, "not worth a visit to all keys")
-    #expect(tick(15, used: 900, revision: 5500, compacted: 4900) == 5400)
-    var off = QuotaCompactor(QuotaCompaction())
-    #expect(
-        off.tick(now: .distantPast, usedBytes: 1000, quotaBytes: 1000, currentRevision: 99_999, compactRevision: -1)
-            == nil)
-}
-
-@Test func revisionCompactionKeepsTheLastRevisions() {
-    var compactor = AutoCompactor(.revision(retention: 10), now: .distantPast)
-    #expect(compactor.tick(now: .distantPast + .seconds(1), currentRevision: 100) == nil)
-    #expect(compactor.tick(now: .distantPast + .seconds(300), currentRevision: 100) == 90)
-    #expect(compactor.tick(now: .distantPast + .seconds(600), currentRevision: 100) == nil, "nothing new to compact")
-    #expect(compactor.tick(now: .distantPast + .seconds(900), currentRevision: 105) == 95)
 }

@@ -6,6 +6,7 @@ import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 import Testing
 

@@ -7,6 +7,7 @@ import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 import Testing
 
 @testable import MoonraftBackup

@@ -6,6 +6,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 import Testing
 

@@ -3,6 +3,7 @@ import MoonraftPeering
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftTestScale
 import Testing
 
 /// Pseudo-random numbers that are the same in every run.
@@ -150,7 +151,7 @@ private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {
     @Test func randomBytesNeverTrap() {
         var random = SplitMix(state: 7)
         var accepted = 0
-        for round in 0..<20_000 {
+        for round in 0..<scaled(4_000, long: 20_000) {
             let kinds: [UInt8] = [1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 16, 17, 18, 19, 24, 25, 26, 32]
             var bytes: [UInt8] = [kinds[round % kinds.count]]
             for _ in 0..<Int.random(in: 16...60, using: &random) {

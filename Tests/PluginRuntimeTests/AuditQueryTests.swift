@@ -6,6 +6,7 @@ import MoonraftAuditView
 import MoonraftText
 import Testing
 
+@testable import MoonraftAuditSearch
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 @testable import MoonraftPluginTools

@@ -2,6 +2,7 @@
 // records and reports written by hand.
 
 import Foundation
+import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftText
 import Testing

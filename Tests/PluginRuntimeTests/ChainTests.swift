@@ -1,7 +1,7 @@
 // Property: hooks run in their order for the requests they are bound to and no others; a denial, a failure, a mode and
 // a failure policy each have exactly the effect that docs/plugins/reference.md gives them. Method: small plugins on one loop.
 
-import MoonraftRPC
+import MoonraftBase
 import Testing
 
 @testable import MoonraftLogging

@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 import Synchronization
 import Testing
 

@@ -1,4 +1,5 @@
 // What a call returns and how it is counted, also when something other than gRPC carries it.
+import MoonraftBase
 import NIOCore
 import Testing
 

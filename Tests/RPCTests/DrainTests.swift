@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftBase
 import MoonraftBlockingClient
 import NIOCore
 import Testing

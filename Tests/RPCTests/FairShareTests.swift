@@ -1,5 +1,6 @@
 // How flows share time and memory, without a socket or a clock.
 
+import MoonraftBase
 import NIOCore
 import NIOEmbedded
 import Testing

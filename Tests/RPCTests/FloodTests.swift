@@ -115,14 +115,13 @@ import Testing
         }
     }
 
+    /// A head may have eight CONTINUATION frames.
     @Test func aHeadInTooManyFrames() throws {
         let fields = hpack([("a", "b")])
-        try expectCutOff("continuation") {
-            $0.maxContinuationFrames = 2
-        } _: { peer in
+        try expectCutOff("continuation") { peer in
             peer.write(
                 .init(type: RawFrame.headers, flags: 0, stream: 1, payload: hpack(requestHeaders("/x"))))
-            for _ in 0..<5 { peer.write(.init(type: RawFrame.continuation, stream: 1, payload: fields)) }
+            for _ in 0..<10 { peer.write(.init(type: RawFrame.continuation, stream: 1, payload: fields)) }
         }
     }
 
@@ -273,6 +272,8 @@ import Testing
                 "CONTINUATION from nowhere", 1,
                 [.init(type: RawFrame.continuation, flags: 4, stream: 1, payload: [])]
             ),
+            ("HEADERS on stream 0", 1, [.init(type: RawFrame.headers, flags: 5, payload: hpack(requestHeaders("/x")))]),
+            ("SETTINGS of 5 bytes", 6, [.init(type: RawFrame.settings, payload: [1, 2, 3, 4, 5])]),
             ("PING of 7 bytes", 6, [.init(type: RawFrame.ping, payload: [1, 2, 3, 4, 5, 6, 7])]),
             ("window update of 0", 1, [.init(type: RawFrame.windowUpdate, payload: bigEndian(0))]),
         ]

@@ -103,7 +103,7 @@ import Testing
         do {
             let lost = try RawPeer(port: server.port)
             lost.write(Array("GET /watch HTTP/1.1\r\nHost: h\r\n\r\n".utf8))
-            usleep(100_000)
+            #expect(server.journal.waitFor("http open"))
         }
         #expect(server.journal.waitFor("http closed"))
     }
@@ -189,6 +189,26 @@ import Testing
             let peer = try RawPeer(port: server.port)
             peer.write(Array(request.utf8))
             #expect(peer.isClosed(), "\(request)")
+        }
+        #expect(server.serves())
+    }
+
+    @Test func otherProtocolsAndOversizedHeadsHurtNobody() throws {
+        let server = try TestServer()
+        defer { server.stop() }
+        let long = String(repeating: "a", count: 70_000)
+        let texts = [
+            "SSH-2.0-x\r\n", "GET\r\n\r\n", String(repeating: "\r\n", count: 1000),
+            "POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999999999999\r\n\r\n",
+            "GET /\(long) HTTP/1.1\r\n\r\n", "GET /health HTTP/1.1\r\nX: \(long)",
+        ]
+        let tlsHello: [UInt8] = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3]
+        let zeros = [UInt8](repeating: 0, count: 64)
+        for bytes in [tlsHello, zeros] + texts.map({ Array($0.utf8) }) {
+            let peer = try RawPeer(port: server.port)
+            peer.write(bytes)
+            peer.closeOutput()
+            #expect(peer.isClosed(), "\(bytes.prefix(16))")
         }
         #expect(server.serves())
     }

@@ -1,5 +1,6 @@
 import Foundation
 import NIOCore
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftRPC
@@ -17,6 +18,10 @@ import Testing
             (
                 "length 2^32-1", [0, 255, 255, 255, 255], [], "8",
                 "grpc: received message larger than max (4294967295 vs. 1000)"
+            ),
+            (
+                "length 2^31-1", [0, 127, 255, 255, 255], [], "8",
+                "grpc: received message larger than max (2147483647 vs. 1000)"
             ),
             (
                 "one over the bound", grpcMessage([UInt8](repeating: 0, count: 1001)), [], "8",
@@ -118,7 +123,7 @@ import Testing
             seed = seed &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             return UInt8(truncatingIfNeeded: seed >> 33)
         }
-        for round in 0..<300 {
+        for round in 0..<scaled(60, long: 300) {
             let peer = try RawPeer(port: server.port)
             if round % 3 != 0 { peer.sendHello() }
             var bytes: [UInt8] = []
@@ -182,7 +187,7 @@ import Testing
             }
             return frames
         }
-        for _ in 0..<400 {
+        for _ in 0..<scaled(100, long: 400) {
             var frames = conversation()
             for _ in 0..<random(4) where frames.count > 1 {
                 let at = random(frames.count)

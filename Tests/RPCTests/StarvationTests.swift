@@ -42,7 +42,7 @@ import Testing
             peer.request(number * 2 + 1, TestMethod.patient.path, grpcMessage(Array("100000".utf8)))
         }
         #expect(server.serves())
-        #expect(server.journal.all.contains("no room"))
+        #expect(server.journal.waitFor("no room"))
         let held = try server.bufferedBytes()
         #expect(held <= 1 << 20 + 100_005)
         // SETTINGS_INITIAL_WINDOW_SIZE opens every stream, WINDOW_UPDATE the connection.
@@ -193,7 +193,7 @@ import Testing
         let sixth = try RawPeer(port: server.port)
         #expect(sixth.isClosed(seconds: 2))
         #expect(try server.server.statistics().rejections[ConnectionRefusal.limit.rawValue] == 1)
-        #expect(server.journal.all.contains("refused limit: 5 connections are open"))
+        #expect(server.journal.waitFor("refused limit: 5 connections are open"))
         peers.removeLast()
         #expect(waitUntil { server.serves() })
     }

@@ -1,4 +1,5 @@
 // Values that need no connection: gRPC's names and codes, addresses, the limits from the settings, sums of counters.
+import MoonraftBase
 import NIOCore
 import NIOEmbedded
 import Testing

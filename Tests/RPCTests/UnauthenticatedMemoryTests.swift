@@ -1,4 +1,5 @@
 // The memory of connections without a login, with tiny limits.
+import MoonraftBase
 import NIOCore
 import Testing
 

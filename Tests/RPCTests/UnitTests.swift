@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftRPC
@@ -56,7 +57,7 @@ import Testing
 
     /// The queue returns exactly the bytes that were put in, in order, however it is drained.
     @Test func outputQueueMatchesAByteArray() {
-        for seed in 0..<200 {
+        for seed in 0..<scaled(20, long: 200) {
             var random = Random(state: UInt64(seed))
             var queue = OutputQueue()
             var model: [UInt8] = []
@@ -97,7 +98,7 @@ import Testing
 
     /// Every entry fires once, not early, and at most one slot late. Disarmed entries never fire.
     @Test func deadlineWheelFiresInTime() {
-        for seed in 0..<50 {
+        for seed in 0..<scaled(5, long: 50) {
             var random = Random(state: UInt64(seed))
             let start = NIODeadline.uptimeNanoseconds(77_123_456_789)
             var wheel = DeadlineWheel(now: start)

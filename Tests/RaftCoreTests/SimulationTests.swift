@@ -1,4 +1,5 @@
 import Foundation
+import MoonraftTestScale
 import Testing
 
 /// Random runs with dropped, duplicated and reordered messages, partitions, crashes that lose what was not synced,
@@ -11,7 +12,7 @@ import Testing
     static let blocks: Range<UInt64> = {
         let environment = ProcessInfo.processInfo.environment
         let first = environment["FIRST"].flatMap(UInt64.init) ?? 0
-        return first..<first + (environment["BLOCKS"].flatMap(UInt64.init) ?? 20)
+        return first..<first + (environment["BLOCKS"].flatMap(UInt64.init) ?? scaled(1, long: 20))
     }()
 
     @Test(arguments: blocks)
@@ -28,14 +29,15 @@ import Testing
     /// The runs reach the situations that they are meant to test.
     @Test func theTroubleIsReal() throws {
         var reached = Reached()
-        for seed in 0..<300 as Range<UInt64> {
+        var missing: [String] {
+            Mirror(reflecting: reached).children.filter { ($0.value as? Int ?? 0) == 0 }.map { $0.label ?? "?" }
+        }
+        for seed in UInt64(0)..<300 where !missing.isEmpty {
             var simulation = try Simulation(seed: seed)
             try simulation.run(steps: 1_500)
             reached = reached + simulation.reached
         }
-        for (name, count) in Mirror(reflecting: reached).children {
-            #expect(count as? Int ?? 0 > 0, "never: \(name ?? "?") in \(reached)")
-        }
+        #expect(missing == [], "\(reached)")
     }
 
     /// The same seed gives the same run; otherwise failures could not be repeated.

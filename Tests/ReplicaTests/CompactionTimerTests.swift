@@ -43,9 +43,13 @@ import Testing
         #expect(compactor.tick(now: minutes(6), currentRevision: 10) == nil, "nothing is old enough")
         #expect(compactor.tick(now: minutes(11) - .milliseconds(1), currentRevision: 50) == nil)
         #expect(compactor.tick(now: minutes(11), currentRevision: 11) == 1)
+        #expect(compactor.tick(now: minutes(16), currentRevision: 11) == nil, "nothing new to compact")
+        #expect(compactor.tick(now: minutes(21), currentRevision: 105) == 95)
     }
 
-    @Test(arguments: [(period: 30, times: [30, 60, 90, 120, 150, 180, 210, 240]), (120, [120, 180, 240])])
+    @Test(arguments: [
+        (period: 30, times: [30, 60, 90, 120, 150, 180, 210, 240]), (60, [60, 120, 180, 240]), (120, [120, 180, 240]),
+    ])
     func periodicModeCompactsEveryPeriodButAtLeastHourly(period: Int, times: [Int]) {
         var compactor = AutoCompactor(.periodic(.seconds(60 * period)), now: .distantPast)
         var found: [Int: Int64] = [:]
@@ -83,6 +87,13 @@ import Testing
                 compactRevision: -1)
         }
         #expect(targets == [400, nil, 400])
+    }
+
+    @Test func theQuotaCompactorIsOffByDefault() {
+        var compactor = QuotaCompactor(QuotaCompaction())
+        let target = compactor.tick(
+            now: .distantPast, usedBytes: 1000, quotaBytes: 1000, currentRevision: 99_999, compactRevision: -1)
+        #expect(target == nil)
     }
 
     @Test func theLeaderCompactsNearItsQuotaAndSaysSo() throws {

@@ -173,7 +173,9 @@ import Testing
             flags: CommandLineFlags(["--config", "cluster.toml"]), environment: [:]
         ) { _ in text }
         #expect(all.map(\.configuration.member.dataDirectory) == ["n1.moonraft", "n2.moonraft", "n3.moonraft"])
-        #expect(Set(all.flatMap { $0.configuration.clients.listen + $0.configuration.peers.listen }).count == 6)
+        let clientURLs = Set(all.flatMap(\.configuration.clients.listen))
+        let peerURLs = all.flatMap(\.configuration.peers.listen)
+        #expect(clientURLs.union(peerURLs).count == 6)
         #expect(Set(all.map(\.configuration.cluster.initial)).count == 1)
     }
 }

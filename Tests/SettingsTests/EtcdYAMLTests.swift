@@ -34,6 +34,8 @@ import Testing
             ),
             ("quota-backend-bytes: 4.294967296e+09\nname: 1e3", ["quota-backend-bytes=4294967296", "name=1e3"]),
             ("max-txn-ops: 0x10\nsnapshot-count: 10_000", ["max-txn-ops=16", "snapshot-count=10000"]),
+            ("max-txn-ops: 010\nsnapshot-count: -0b11", ["max-txn-ops=8", "snapshot-count=-3"]),
+            ("max-txn-ops: 0\nsnapshot-count: '0x10'", ["max-txn-ops=0", "snapshot-count=0x10"]),
             ("max-txn-ops: 1.5\nsnapshot-count: 1:30", ["max-txn-ops=1.5", "snapshot-count=1:30"]),
         ] as [(String, [String])])
     func formsThatEtcdAccepts(text: String, expected: [String]) throws {
@@ -59,9 +61,11 @@ import Testing
         #expect(try flags("name: a\r\ndata-dir: d\r\nname: b\r\n'name': c") == ["data-dir=d", "name=c"])
         #expect(try flags(#"{"data-dir": "é", "name": "a", "name": "b"}"#) == ["data-dir=é", "name=b"])
         #expect(try flags("socket-options:\n  reuse-port: no\n  reuse-port: yes") == ["socket-reuse-port=true"])
-        let most = String(repeating: "name: a\n", count: YAMLDocument.maxRepeatedKeys + 1)
-        #expect(problem(most) == nil)
-        #expect(problem(most + "name: a") == "e:17:1: more than 16 keys are repeated")
+        #expect(try flags(String(repeating: "name: a\n", count: 100) + "name: b") == ["name=b"])
+    }
+
+    @Test func aValueCannotContainItself() {
+        #expect(problem("a: &x [*x]") == "e:1:8: invalid YAML: found undefined alias")
     }
 
     @Test func limitsNameTheirPlace() {

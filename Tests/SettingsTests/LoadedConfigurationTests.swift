@@ -136,6 +136,27 @@ func failure(
         #expect(failure("a = = 1").hasPrefix("m.toml:1:5: "))
     }
 
+    @Test(arguments: [
+        ("member", "name", "5", "string"),
+        ("raft", "heartbeat-interval", "\"100\"", "duration"),
+        ("raft", "heartbeat-interval", "\"ten ms\"", "duration"),
+        ("storage", "quota", "\"2 bananas\"", "size"),
+        ("limits", "max-txn-ops", "0", "out of range"),
+        ("clients", "listen", "[\"localhost\"]", "URL"),
+        ("log", "level", "\"loud\"", "info"),
+    ])
+    func aWrongValueIsNamedWithItsLineAndItsSetting(table: String, key: String, value: String, hint: String) {
+        let error = failure("[\(table)]\n\n\n   \(key) = \(value)\n")
+        #expect(error.hasPrefix("m.toml:4:"))
+        #expect(error.contains("\(table).\(key)"))
+        #expect(error.contains(hint))
+    }
+
+    @Test func anOpenBracketAndARepeatedKeyAreNamedWithTheirLine() {
+        #expect(failure("[member\nname = 1\n").hasPrefix("m.toml:1:"))
+        #expect(failure("[member]\nname = \"a\"\nname = \"b\"\n").hasPrefix("m.toml:3:"))
+    }
+
     @Test func errorsInFlagsAndVariablesAreFound() {
         #expect(failure(nil, ["--nmae", "x"]) == "flag provided but not defined: --nmae; did you mean --name?")
         #expect(failure(nil, ["--name"]) == "flag needs an argument: --name")
@@ -143,6 +164,8 @@ func failure(
         #expect(failure(nil, ["---name=x"]) == "bad flag syntax: ---name=x")
         #expect(failure(nil, ["--pre-vote", "false"]) == "\"false\" is not a valid flag")
         #expect(failure(nil, ["--max-txn-ops", "many"]) == "--max-txn-ops: expected an integer, found \"many\"")
+        #expect(failure(nil, ["--listen-client-urls", "nonsense"]).contains("--listen-client-urls"))
+        #expect(failure(nil, ["--listen-client-urls", "https://127.0.0.1:1"]).contains("--cert-file"))
         #expect(failure(nil, ["--heartbeat-interval=0"]).contains("out of range"))
         #expect(
             failure(nil, ["--name=a"], environment: ["ETCD_NAME": "b"])

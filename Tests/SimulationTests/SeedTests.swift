@@ -1,11 +1,12 @@
 // A few short runs in the debug build; the optimised binary runs many (scripts/test.sh).
 
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftSimulation
 
 @Suite struct SeedTests {
-    @Test(arguments: 1...6) func seedPasses(seed: Int) {
+    @Test(arguments: 1...scaled(2, long: 6)) func seedPasses(seed: Int) {
         let result = Simulation.run(seed: UInt64(seed), operations: 50)
         #expect(result.failure == nil)
         #expect(result.answered > 0 && result.writes > 0)

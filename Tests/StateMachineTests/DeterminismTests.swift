@@ -3,12 +3,13 @@
 // these; every response and the hash of the state are compared.
 
 import MoonraftMVCC
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStateMachine
 
 @Suite struct DeterminismTests {
-    @Test(arguments: [1, 2, 3, 4, 5, 6] as [UInt64])
+    @Test(arguments: UInt64(1)...scaled(1, long: 6))
     func theSameLogGivesTheSame(seed: UInt64) throws {
         var commands = RandomCommands(seed: seed)
         var random = SplitMix(seed: seed &* 977)

@@ -1,12 +1,13 @@
 // Property: a dry run changes nothing, and predicts whether the entry is rejected. Method: each write of a random log is
 // tried before it is applied.
 
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStateMachine
 
 @Suite struct DryRunTests {
-    @Test(arguments: [1, 2, 3] as [UInt64])
+    @Test(arguments: UInt64(1)...scaled(1, long: 3))
     func aDryRunPredictsEachRejectionAndChangesNothing(seed: UInt64) {
         var commands = RandomCommands(seed: seed)
         let trying = Machine()

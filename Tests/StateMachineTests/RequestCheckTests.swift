@@ -3,6 +3,7 @@
 // are compared with a naive model for all operations on a few keys.
 
 import MoonraftKVCodec
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStateMachine
@@ -195,7 +196,8 @@ private func verdict(_ get: Get) -> ApplyError? {
     @Test func overlapsAgreeWithANaiveModel() {
         var random = SplitMix(seed: 11)
         var rejected = 0
-        for _ in 0..<6000 {
+        let rounds = scaled(1000, long: 6000)
+        for _ in 0..<rounds {
             let txn = Txn(
                 then: randomOperations(&random, depth: 0), else: randomOperations(&random, depth: 1)
             )
@@ -205,7 +207,7 @@ private func verdict(_ get: Get) -> ApplyError? {
             if expected != nil { rejected += 1 }
             #expect(verdict(txn, maxOps: 1000) == expected, "\(txn)")
         }
-        #expect((1500...4500).contains(rejected))
+        #expect((rounds / 4...rounds * 3 / 4).contains(rejected))
     }
 
     @Test func manyOperationsTakeLittleTime() {

@@ -3,6 +3,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStateMachine
@@ -171,7 +172,7 @@ extension Condition {
         #expect(machine.store.currentRevision == 1)
     }
 
-    @Test(arguments: 0..<40)
+    @Test(arguments: 0..<scaled(4, long: 40))
     func totalsAfterACommandAreForeseen(_ seed: Int) throws {
         var commands = RandomCommands(seed: UInt64(seed))
         commands.alarms = false

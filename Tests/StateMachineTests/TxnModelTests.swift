@@ -4,6 +4,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStateMachine
@@ -217,7 +218,7 @@ private struct Model {
 private func sign(_ number: Int64) -> Int { number == 0 ? 0 : number < 0 ? -1 : 1 }
 
 @Suite struct TxnModelTests {
-    @Test(arguments: [10, 20, 30, 40, 50, 60, 70, 80] as [UInt64])
+    @Test(arguments: scaled([10, 20], long: [10, 20, 30, 40, 50, 60, 70, 80]) as [UInt64])
     func randomCommandsAgreeWithTheModel(seed: UInt64) throws {
         var commands = RandomCommands(seed: seed)
         let machine = Machine()

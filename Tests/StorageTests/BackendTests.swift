@@ -137,7 +137,7 @@ extension BackendReader {
 
     @Test func scansInOrderFromAnyKey() throws {
         let backend = try open()
-        let names = (0..<100).map { "k" + String(1000 + $0 * 2) }
+        let names = stride(from: 1000, to: 1200, by: 2).map { "k\($0)" }
         try backend.update { transaction throws(BackendError) in
             for name in names.reversed() { try transaction.put(.cluster, name, name) }
         }

@@ -44,8 +44,9 @@ import Testing
         let backend = try open()
         try backend.append(values: values)
         let isCompressed = zip(try scanned(backend, decompresses: false), records).map { $0 != $1 }
-        #expect(
-            zip(values, isCompressed).filter(\.1).map(\.0) == [512, 3_000, 100_000, 1_500_000].map(StoredRecords.text))
+        let compressed = zip(values, isCompressed).filter(\.1).map(\.0)
+        let expected = [512, 3_000, 100_000, 1_500_000].map(StoredRecords.text)
+        #expect(compressed == expected)
     }
 
     /// Watchers that caught up decompressed the values of all other keys too, and so kept an overloaded member overloaded.

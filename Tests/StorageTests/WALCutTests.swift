@@ -73,7 +73,8 @@ import Testing
 
     @Test func anotherByteInALengthOrAValueIsDamage() throws {
         let log = try Log()
-        for offset in log.starts[1...2].flatMap({ [$0 + 4, $0 + 5, $0 + 6, $0 + 7, $0 + 300] }) {
+        let distances = [4, 5, 6, 7, 300]
+        for offset in log.starts[1...2].flatMap({ start in distances.map { start + $0 } }) {
             #expect(try log.cause { $0[offset] ^= 0xFF } == .damage, "byte \(offset)")
         }
     }

@@ -118,6 +118,38 @@ import Testing
         }
     }
 
+    /// A crash in the middle of an append can leave such bytes behind.
+    @Test(arguments: [
+        String(repeating: "\0", count: 8) + String(repeating: "garbage", count: 9), "\u{1}",
+        String(repeating: "\u{FF}", count: 37),
+    ])
+    func bytesAfterTheLastRecordAreCut(tail: String) throws {
+        var log = try RecordedLog()
+        try log.write(TestBatch(hardState: WALHardState(term: 1, vote: 1), entries: entries(1...3, term: 1)))
+        let path = log.disk.paths(under: "/wal")[0]
+        var bytes = log.disk.content(path)
+        let last = try #require(bytes.lastIndex(where: { $0 != 0 }))
+        let end = (last + 8) & ~7
+        for (offset, byte) in tail.unicodeScalars.enumerated() { bytes[end + offset] = UInt8(byte.value) }
+        let disk = log.disk.clone()
+        disk.setContent(path, bytes)
+        let opened = try evaluate(disk, log, atLeast: log.flushed[0], "bytes after the end")
+        #expect(opened)
+    }
+
+    /// Byte 8 belongs to the version, and byte 20 to the number of the segment.
+    @Test(arguments: [8, 20])
+    func aDamagedHeaderIsRejectedWithTheNameOfItsSegment(offset: Int) throws {
+        var log = try RecordedLog()
+        try log.write(TestBatch(hardState: WALHardState(term: 1, vote: 1), entries: entries(1...3, term: 1)))
+        let path = log.disk.paths(under: "/wal")[0]
+        var bytes = log.disk.content(path)
+        bytes[offset] ^= 0x40
+        log.disk.setContent(path, bytes)
+        let error = #expect(throws: WALError.self) { try openLog(log.disk) }
+        #expect(error?.description.contains("0000000000000001-0000000000000001.wal") == true)
+    }
+
     @Test func aRecordBelowALaterBatchIsNotCut() throws {
         var log = try RecordedLog(configuration: WALConfiguration(segmentBytes: 4096))
         try log.write(

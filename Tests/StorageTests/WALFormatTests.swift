@@ -55,14 +55,11 @@ import Testing
 
     /// 32 bytes per line, in words of eight.
     private func lines(of bytes: some Collection<UInt8>) -> [String] {
-        let bytes = Array(bytes)
-        return stride(from: 0, to: bytes.count, by: 32).map { start in
-            stride(from: start, to: min(start + 32, bytes.count), by: 8).map { word in
-                bytes[word..<min(word + 8, bytes.count)].map { byte in
-                    (byte < 16 ? "0" : "") + String(byte, radix: 16)
-                }.joined()
-            }.joined(separator: " ")
+        func groups(of size: Int, _ parts: [String], separator: String) -> [String] {
+            stride(from: 0, to: parts.count, by: size).map { parts[$0...].prefix(size).joined(separator: separator) }
         }
+        let digits: [String] = bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+        return groups(of: 4, groups(of: 8, digits, separator: ""), separator: " ")
     }
 
     /// Header; hard state (term 3, vote 5, commit as before); entry 5; entry 6; hard state (commit

@@ -12,7 +12,8 @@ import Testing
     private func options(_ arguments: [String] = [], _ environment: [String: String] = [:]) throws -> TracingOptions? {
         let loaded = try LoadedConfiguration(arguments: arguments, environment: environment)
         return try TracingOptions(
-            loaded.configuration, isSet: { loaded.origin(of: $0) != .standard }, environment: environment)
+            loaded.configuration.tracing, memberName: loaded.configuration.member.name,
+            isSet: { loaded.origin(of: $0) != .standard }, environment: environment)
     }
 
     @Test func aTraceparentNamesTheTraceAndTheCaller() throws {

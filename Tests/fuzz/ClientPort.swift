@@ -2,6 +2,7 @@
 
 import Foundation
 import Logging
+import MoonraftAPIOptions
 import MoonraftBlockingClient
 import MoonraftNode
 import MoonraftPluginRuntime

@@ -1,5 +1,6 @@
 // Binary messages from clients, members and name servers.
 
+import MoonraftAdminWire
 import MoonraftDNS
 import MoonraftDiagnosis
 import MoonraftKVCodec

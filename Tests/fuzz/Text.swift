@@ -1,5 +1,6 @@
 // JSON, tokens, audit files, times, and what moonctl reads.
 
+import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftHTTPClient
 import MoonraftMetrics

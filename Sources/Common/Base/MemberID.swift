@@ -34,3 +34,6 @@ extension BinaryInteger {
     /// Without leading zeros, as etcd prints the ids of clusters and leases.
     package var hexadecimal: String { String(self, radix: 16) }
 }
+
+/// The name of a member whose operator has given it none, as in etcd.
+package let defaultMemberName = "default"

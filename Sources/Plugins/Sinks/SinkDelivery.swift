@@ -1,4 +1,4 @@
-import MoonraftCallback
+import MoonraftThreads
 import Synchronization
 
 /// The delivery state of a sink that sends to another system.

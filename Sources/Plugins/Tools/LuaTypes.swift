@@ -1,5 +1,5 @@
+import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 
 /// The LuaCATS file that gives editors completion and types, generated from the definitions of the host functions.
 package enum LuaTypes {

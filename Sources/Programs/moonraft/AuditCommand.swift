@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import FoundationEssentials
+import MoonraftAuditSearch
 import MoonraftPluginSinks
 import MoonraftPluginTools
 import MoonraftTOML

@@ -1,9 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
+import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftPluginRuntime
-import MoonraftPluginTools
 import MoonraftTOML
 import MoonraftText
 

@@ -12,6 +12,7 @@ import MoonraftProgress
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftText
+import MoonraftThreads
 
 struct BackupCommand: CommandGroup {
     static let configuration = CommandConfiguration(

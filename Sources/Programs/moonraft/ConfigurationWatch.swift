@@ -1,8 +1,8 @@
 import Logging
 import MoonraftBase
-import MoonraftNode
 import MoonraftSettings
 import MoonraftTOML
+import MoonraftThreads
 
 /// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
 struct ConfigurationWatch {

@@ -12,6 +12,7 @@ import MoonraftNode
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftTOML
+import MoonraftThreads
 import MoonraftWire
 
 /// Follows the file. Confined to the main thread.

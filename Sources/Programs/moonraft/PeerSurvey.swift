@@ -6,6 +6,7 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftReplica
 import MoonraftSettings
+import MoonraftThreads
 import NIOCore
 
 /// Used by the main thread. The responses reach the replica like Hello messages.

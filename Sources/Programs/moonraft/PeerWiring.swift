@@ -14,6 +14,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
 import NIOPosix
 import Synchronization

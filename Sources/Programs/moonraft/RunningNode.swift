@@ -5,17 +5,20 @@ import FoundationEssentials
 import Glibc
 import Logging
 import MoonraftAPI
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftDiagnosis
 import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginHost
+import MoonraftPluginTools
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftTOML
 import MoonraftText
+import MoonraftThreads
 import MoonraftTracing
 import Synchronization
 
@@ -83,7 +86,9 @@ final class RunningNode {
         reloader = Reloader(policy, loaded, logger: logger, bus: node.bus) { set in
             wiring.setPlugins(set)
         }
-        sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
+        sharedPlugins = SharedPlugins(policy, node, logger: logger, runTests: PluginTestRunner.firstFailure) {
+            wiring.setPlugins($0)
+        }
         sharedPlugins.start()
         backups = try ScheduledBackups(settings, node, peers)
         traces = tracing.map { TraceExporter($0, report: report) }
@@ -304,7 +309,8 @@ extension TracingOptions {
     init?(_ loaded: LoadedConfiguration, warn: (String) -> Void) throws(ConfigurationError) {
         do {
             try self.init(
-                loaded.configuration, isSet: { loaded.origin(of: $0) != .standard },
+                loaded.configuration.tracing, memberName: loaded.configuration.member.name,
+                isSet: { loaded.origin(of: $0) != .standard },
                 environment: ProcessInfo.processInfo.environment)
         } catch {
             if loaded.configuration.tracing.isEnabled { throw error }

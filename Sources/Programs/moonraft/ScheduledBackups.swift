@@ -1,13 +1,14 @@
 // The archive of backups, with its metrics.
 
 import FoundationEssentials
+import MoonraftAdminWire
 import MoonraftBackup
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftSettings
 import MoonraftTOML
-import MoonraftWire
+import MoonraftThreads
 
 /// The backups of this member. Nil without `backup.folder`.
 struct ScheduledBackups: Sendable {

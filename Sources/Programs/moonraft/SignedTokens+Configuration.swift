@@ -2,10 +2,11 @@
 
 import FoundationEssentials
 import MoonraftAPI
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftNode
 import MoonraftSettings
+import MoonraftThreads
 
 extension SignedTokens {
     /// Nil if the setting asks for simple tokens.

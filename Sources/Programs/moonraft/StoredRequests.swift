@@ -2,9 +2,9 @@
 
 import MoonraftBackup
 import MoonraftBase
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
+import MoonraftThreads
 
 extension StoredHistory {
     /// The store as plugins read it: its current state. The write times of its revisions are unknown.

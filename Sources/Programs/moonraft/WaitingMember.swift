@@ -11,6 +11,7 @@ import MoonraftRPC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftSettings
+import MoonraftThreads
 import NIOCore
 import NIOPosix
 import Synchronization

@@ -2,12 +2,14 @@
 
 import Glibc
 import Logging
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftReplica
+import MoonraftThreads
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix

@@ -1,5 +1,5 @@
-import Foundation
-import MoonraftWire
+import FoundationEssentials
+import MoonraftAdminWire
 
 // Makes one diagnosis from the reports of all members. The numbers come from other members, so none of them may trap.
 

@@ -1,4 +1,4 @@
-import MoonraftWire
+import MoonraftAdminWire
 
 extension MemberRecord {
     /// Rows of each kind and measure in a report.

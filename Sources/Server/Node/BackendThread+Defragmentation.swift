@@ -9,6 +9,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 
 /// What the backend thread records during a rebuild.
 struct RebuildState {

@@ -7,6 +7,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 
 extension BackendThread {
     /// Streams the state to all members in `requests`. It includes every commit queued before this call, and stays

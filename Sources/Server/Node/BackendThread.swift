@@ -10,6 +10,7 @@ import MoonraftMetrics
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// Commits the changes that the replica has frozen, one set at a time.

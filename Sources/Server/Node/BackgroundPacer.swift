@@ -1,5 +1,6 @@
 import Glibc
 import MoonraftBase
+import MoonraftThreads
 import Synchronization
 
 /// Decides from the syncs of the log and from late writes how long background work must pause. It reads no clock.

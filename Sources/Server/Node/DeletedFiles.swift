@@ -3,6 +3,7 @@
 
 import Glibc
 import MoonraftDisk
+import MoonraftThreads
 
 enum DeletedFiles {
     private static let stepBytes = 2 << 20

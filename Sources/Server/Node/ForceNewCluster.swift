@@ -26,6 +26,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 
 package enum ForceNewCluster {
     /// The result of `run`.

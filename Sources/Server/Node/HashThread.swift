@@ -4,6 +4,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// One thread that computes one hash after the other.

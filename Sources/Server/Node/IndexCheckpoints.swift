@@ -3,6 +3,7 @@ import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// Decides when the next checkpoint of the index is due. It reads no clock.

@@ -11,6 +11,7 @@
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 
 /// The reservations as a value.

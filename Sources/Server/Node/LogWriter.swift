@@ -9,6 +9,7 @@ import MoonraftMetrics
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// The write-ahead log behind a queue of ordered batches.

@@ -9,6 +9,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// A node. Call `open`, then `start`, then `stop`. All other methods may be called from any thread.

@@ -2,13 +2,12 @@ import MoonraftBase
 import MoonraftDNS
 import MoonraftMVCC
 import MoonraftReplica
-import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftStorage
 
 /// Everything that is needed to open a node.
 package struct NodeOptions: Sendable {
-    package var name = NodeConfiguration().member.name
+    package var name = defaultMemberName
     package var dataDirectory = ""
     /// Peer URLs of the initial members by name, including this one.
     package var initialMembers: [(name: String, peerURLs: [String])] = []
@@ -23,15 +22,15 @@ package struct NodeOptions: Sendable {
     package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], incarnations: IncarnationTable))?
     /// Tells a joining member that a host name and an address are the same place.
     package var names = NameService.system()
-    package var clusterToken = NodeConfiguration().cluster.initialToken
-    package var preVote = NodeConfiguration().raft.preVote
+    package var clusterToken = "etcd-cluster"
+    package var preVote = true
     package var replica = ReplicaConfiguration()
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
     package var store = MVCCConfiguration()
     package var machine = StateMachineConfiguration()
     /// The maximum number of requests queued for the replica (`limits.replica-mailbox`).
-    package var mailboxCapacity = NodeConfiguration().limits.replicaMailbox
+    package var mailboxCapacity = 16_384
     /// A store with this many records keeps a checkpoint of its key index. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000
     /// So does a store whose database file has this size.
@@ -39,13 +38,13 @@ package struct NodeOptions: Sendable {
     /// Every record is verified once in this time; nil for a constant low rate (`corrupt-check-time`).
     package var scrubInterval: Duration?
     /// Syncs and commits longer than this are reported; `.never` turns that off (`log.slow-disk`).
-    package var slowDiskTime = NodeConfiguration().log.slowDisk
+    package var slowDiskTime = Duration.seconds(1)
     /// Applying a batch for longer than this is reported; `.never` turns that off (`log.slow-apply`).
-    package var slowApplyTime = NodeConfiguration().log.slowApply
-    package var memory = MemoryBudget(bytes: NodeConfiguration().limits.memoryBytes)
+    package var slowApplyTime = Duration.milliseconds(100)
+    package var memory = MemoryBudget(bytes: 0)
     package var maxEntryBytes = 16 << 20
     /// How long a session that makes no requests lasts (etcd's `auth-token-ttl`).
-    package var tokenLifetime = Duration.seconds(NodeConfiguration().auth.tokenSeconds)
+    package var tokenLifetime = Duration.seconds(300)
 
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }

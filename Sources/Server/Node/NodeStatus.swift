@@ -1,10 +1,10 @@
 // Statistics that the replica publishes for other threads. Each is one word and is read without a lock.
 
 import MoonraftBase
-import MoonraftCallback
 import MoonraftMetrics
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 
 /// The node's state as other threads see it. The replica's turn and the backend thread write it.

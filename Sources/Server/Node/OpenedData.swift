@@ -6,10 +6,10 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
-import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText
+import MoonraftThreads
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {

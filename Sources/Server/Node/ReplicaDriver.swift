@@ -7,12 +7,12 @@
 
 import Glibc
 import MoonraftBase
-import MoonraftCallback
 import MoonraftDisk
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 
 /// The parts around the replica that the driver hands work to.
 struct ReplicaParts {

@@ -10,6 +10,7 @@
 
 import MoonraftBase
 import MoonraftReplica
+import MoonraftThreads
 import Synchronization
 
 /// Makes the calling event loop run a turn at the end of its current round. One turn then handles everything that

@@ -9,6 +9,7 @@ import MoonraftDisk
 import MoonraftMVCC
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// Writes and reads `DATA/member/index`. One thread at a time may use it.

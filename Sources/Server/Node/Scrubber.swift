@@ -7,6 +7,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// One thread of low priority that reads the whole file again and again.

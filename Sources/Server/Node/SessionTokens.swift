@@ -4,6 +4,7 @@
 
 import MoonraftBase
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 
 /// The valid tokens. Any thread.

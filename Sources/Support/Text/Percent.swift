@@ -33,6 +33,18 @@ package enum Percent {
     ///
     /// - Parameter plusIsSpace: the rule of queries in URLs.
     package static func decode(_ text: [UInt8], plusIsSpace: Bool = false) -> String {
+        String(decoding: decodedBytes(text, plusIsSpace: plusIsSpace), as: UTF8.self)
+    }
+
+    /// Reverses `encode`. Nil if a `%` begins no `%XX`, or if the result is not UTF-8.
+    package static func decodeStrictly(_ text: [UInt8]) -> String? {
+        let bytes = decodedBytes(text, plusIsSpace: false)
+        let escapes = text.count { $0 == UInt8(ascii: "%") }
+        // Each valid escape turns three bytes into one.
+        return bytes.count == text.count - 2 * escapes ? String(validating: bytes, as: UTF8.self) : nil
+    }
+
+    private static func decodedBytes(_ text: [UInt8], plusIsSpace: Bool) -> [UInt8] {
         var out: [UInt8] = []
         out.reserveCapacity(text.count)
         var index = 0
@@ -48,7 +60,7 @@ package enum Percent {
                 index += 1
             }
         }
-        return String(decoding: out, as: UTF8.self)
+        return out
     }
 
     private static func upperDigit(_ value: UInt8) -> UInt8 {

@@ -1,5 +1,5 @@
 // yaml.decode and yaml.decode_all. They build values from the events of libyaml's parser, so the depth and the budget
-// are checked while it reads. The library is the copy in Yams, which the programs link anyway.
+// are checked while it reads.
 #define _GNU_SOURCE
 #include "internal.h"
 

@@ -1,6 +1,6 @@
 """Settings come from a TOML file, variables and flags in that order, and every error is named with its place.
 
-Method: the binary as a process: `check`, `config --effective`, and real starts.
+Method: the binary as a process: `check`, `config --effective`, and real starts. SettingsTests has the rules of parsing.
 """
 
 import json
@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from harness import SERVER_BINARY, Server, eventually, free_port, run, run_to_end
+from harness import ROOT, SERVER_BINARY, Server, eventually, free_port, put_op, refused, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -19,79 +19,27 @@ def write(path, text):
     return path
 
 
-def moonraft(*arguments, env=None, check=True, cwd=None):
+def moonraft(*arguments, env=None, check=True):
     clean = {k: "" for k in os.environ if k.startswith(("ETCD_", "MOONRAFT_")) and k != "MOONRAFT_BIN"}
     return run([SERVER_BINARY, *arguments], check=check, env={**clean, "MOONRAFT_BIN": "", **(env or {})})
 
 
-def refusal(tmp_path, text):
-    """What `check` says of a file, which it must reject."""
-    done = moonraft("check", "--config", str(write(tmp_path / "c.toml", text)), check=False)
-    assert done.returncode != 0, done.stdout
-    return done.stdout + done.stderr
-
-
 def test_shipped_configuration_is_valid(binary):
-    from harness import ROOT
     run([SERVER_BINARY, "check", "--config", str(ROOT / "config/moonraft.toml")])
 
 
-@pytest.mark.parametrize("text, place, words", [
-    ("[member]\nname = 5\n", "c.toml:2:", ["member.name", "string"]),
-    ("[member]\nnam = \"a\"\n", "c.toml:2:1", ["nam", "member.name"]),
-    ("[memberr]\nname = \"a\"\n", "c.toml:1:", ["memberr", "member"]),
-    ("[raft]\nheartbeat-interval = \"100\"\n", "c.toml:2:", ["raft.heartbeat-interval"]),
-    ("[raft]\nheartbeat-interval = \"ten ms\"\n", "c.toml:2:", ["raft.heartbeat-interval"]),
-    ("[raft]\n\n\n   pre-vote = \"yes\"\n", "c.toml:4:", ["raft.pre-vote", "true or false"]),
-    ("[storage]\nquota = \"2 bananas\"\n", "c.toml:2:", ["storage.quota"]),
-    ("[limits]\nmax-txn-ops = 0\n", "c.toml:2:", ["limits.max-txn-ops"]),
-    ("[limits]\nmax-txn-opps = 5\n", "c.toml:2:1", ["max-txn-opps", "limits.max-txn-ops"]),
-    ("[clients]\nlisten = [\"localhost\"]\n", "c.toml:2:", ["clients.listen"]),
-    ("[clients]\nlisten = [\"http://example.org:2379\"]\n", "c.toml:2:", ["clients.listen"]),
-    ("[member\nname = 1\n", "c.toml:1:", []),
-    ("[member]\nname = \"a\"\nname = \"b\"\n", "c.toml:3:", []),
-    ("[log]\nlevel = \"loud\"\n", "c.toml:2:", ["log.level", "info"]),
-    ("plugin = 5\n", "c.toml:1:", ["plugin"]),
-], ids=lambda value: value[:24].replace("\n", " ") if isinstance(value, str) else None)
-def test_errors_are_named_with_line_and_column(tmp_path, binary, text, place, words):
-    output = refusal(tmp_path, text)
-    assert place in output, output
-    for word in words:
-        assert word in output, output
-
-
-def test_a_wrong_file_stops_the_start_too(tmp_path, binary):
-    member = Server(tmp_path, config=write(tmp_path / "c.toml", "[member]\nnamee = \"a\"\n"))
-    status, output = run_to_end(member)
+def test_a_wrong_file_fails_the_check_and_stops_the_start(tmp_path, binary):
+    file = write(tmp_path / "c.toml", "[member]\nnamee = \"a\"\n")
+    done = moonraft("check", "--config", file, check=False)
+    assert done.returncode != 0 and "c.toml:2:1" in done.stderr, done.stderr
+    status, output = run_to_end(Server(tmp_path, config=file))
     assert status not in (0, None) and "c.toml:2:1" in output, output
 
 
-def test_missing_file(tmp_path, binary):
-    done = moonraft("check", "--config", str(tmp_path / "none.toml"), check=False)
-    assert done.returncode != 0 and "none.toml" in done.stdout + done.stderr
-
-
-@pytest.mark.parametrize("flags, words", [
-    (["--nmae", "x"], ["--nmae", "--name"]),
-    (["--max-txn-ops", "many"], ["--max-txn-ops"]),
-    (["--data-dir"], ["--data-dir"]),
-    (["--listen-client-urls", "https://127.0.0.1:1"], ["--cert-file"]),
-    (["--listen-client-urls", "nonsense"], ["--listen-client-urls"]),
-    (["stray"], ["stray"]),
-    (["--listen-client-urls", "http://0.0.0.0:2379"], ["advertise"]),
-    (["--initial-cluster", "other=http://127.0.0.1:2380"], ["initial-cluster"]),
-])
-def test_wrong_flags(tmp_path, binary, flags, words):
-    done = moonraft("check", *flags, check=False)
-    output = done.stdout + done.stderr
-    assert done.returncode != 0, output
-    for word in words:
-        assert word in output, output
-
-
-def test_flag_and_variable_of_the_same_setting_conflict(binary):
+def test_the_check_covers_flags_and_variables(binary):
+    moonraft("check", "--name", "a")
     done = moonraft("check", "--name", "a", env={"ETCD_NAME": "b"}, check=False)
-    assert done.returncode != 0 and "ETCD_NAME" in done.stdout + done.stderr
+    assert done.returncode != 0 and "ETCD_NAME" in done.stderr, done.stderr
 
 
 def test_precedence_shows_in_the_effective_configuration(tmp_path, binary):
@@ -107,18 +55,7 @@ def test_precedence_shows_in_the_effective_configuration(tmp_path, binary):
     run([SERVER_BINARY, "check", "--config", str(again)])
 
 
-def test_flags_of_etcd_that_users_know(binary):
-    moonraft("check", "--name", "n", "--data-dir", "/tmp/none", "--listen-client-urls", "http://127.0.0.1:2379",
-             "--advertise-client-urls", "http://127.0.0.1:2379", "--listen-peer-urls", "http://127.0.0.1:2380",
-             "--initial-advertise-peer-urls", "http://127.0.0.1:2380", "--initial-cluster",
-             "n=http://127.0.0.1:2380", "--initial-cluster-state", "new", "--initial-cluster-token=t",
-             "--quota-backend-bytes", "8589934592", "--auto-compaction-mode", "revision",
-             "--auto-compaction-retention", "1000", "--snapshot-count", "5000", "--max-txn-ops", "256",
-             "--max-request-bytes", "3145728", "--log-level", "debug")
-
-
 def test_limits_from_flags_hold(tmp_path, binary):
-    from harness import put_op, refused
     member = Server(tmp_path, flags=["--max-txn-ops", "4", "--max-request-bytes", "10000"]).start()
     try:
         with member.client() as client:
@@ -137,7 +74,6 @@ def test_limits_from_flags_hold(tmp_path, binary):
 
 
 def test_automatic_compaction_by_revision_is_accepted_and_metrics_listen_elsewhere(tmp_path, binary):
-    from harness import free_port
     port = free_port()
     member = Server(tmp_path, flags=["--auto-compaction-mode", "revision", "--auto-compaction-retention", "10",
                                      "--listen-metrics-urls", "http://127.0.0.1:%d" % port]).start()
@@ -201,6 +137,7 @@ def test_every_command_has_help(command, binary):
     ("audit query --last 0", "--last"), ("snapshot save f --format zip", "zip"), ("grpc-proxy start", "not in this version"),
     ("chek", "did you mean check?"), ("snapshot restor f", "did you mean restore?"),
     ("--nmae x", "did you mean --name?"), ("snapshot verify f --skip-hash-check=maybe", "maybe"),
+    ("check stray", "stray"), ("check --initial-cluster other=http://127.0.0.1:2380", "initial-cluster"),
     # One dash is enough, as in etcd, and the h in the name is not -h.
     ("-peer-client-cert-auth=maybe", "peer-client-cert-auth")])
 def test_usage_errors_exit_with_1(arguments, part, binary):

@@ -5,6 +5,7 @@ Both ask another member than the one that has the problem.
 
 import json
 import os
+import signal
 import socket
 import tarfile
 import threading
@@ -195,8 +196,11 @@ def test_failing_backups(cluster):
     cluster.members[1].flags += ["--backup.folder", str(archive), "--backup.every-member"]
     with cluster.start().members[0].client() as client, console(cluster) as page:
         page.wait_text("was backed up", "#marks", 60)
+        # The pause keeps the member from making the directory again.
+        cluster.members[1].signal(signal.SIGSTOP)
         archive.rename(cluster.directory / "moved")
         archive.write_text("not a directory")
+        cluster.members[1].signal(signal.SIGCONT)
         with repeating(lambda: client.put(b"/key"), 0.2):
             both_say(cluster, page, "m2: ", "The backups fail")
             assert doctor(cluster, "--quiet", "--fail-on", "critical").returncode == 1

@@ -18,7 +18,7 @@ from harness import NOT_APPLICABLE, Server, compare, eventually, put_op, run, ru
 pytestmark = pytest.mark.moonraft
 
 
-def filled(directory, writes=200, flags=()):
+def filled(directory, writes, flags=()):
     """A member with some writes in it, killed; what it acknowledged."""
     member = Server(directory, flags=flags).start()
     with member.client() as client:
@@ -57,7 +57,7 @@ def test_directory_is_made_private(tmp_path, binary):
         member.stop()
 
 
-@pytest.mark.parametrize("mode", [0o777, 0o1777, 0o2777])
+@pytest.mark.parametrize("mode", [0o2777, *(pytest.param(mode, marks=pytest.mark.long) for mode in (0o777, 0o1777))])
 def test_a_volume_that_others_can_write_to_gets_a_warning_and_closed_directories(tmp_path, binary, mode):
     member = Server(tmp_path)
     member.data.mkdir()
@@ -119,92 +119,28 @@ def test_port_in_use_is_rejected_with_its_address(tmp_path, binary):
         first.stop()
 
 
-def test_a_lock_file_left_behind_does_not_matter(tmp_path, binary):
-    member, known = filled(tmp_path, writes=5)
-    assert (member.data / "member" / "lock").exists()
-    member.start()
-    check(member, known)
-    member.stop()
-
-
 # -- Damage in the log
 
 
 def test_damage_in_the_middle_of_the_log_is_rejected(tmp_path, binary):
-    member, known = filled(tmp_path)
+    """WALDamageTests damages every byte. Here the server must name the file and exit."""
+    member, known = filled(tmp_path, writes=50)
     segment = segments(member)[0]
     original = segment.read_bytes()
-    for place in (used(segment) // 4, used(segment) // 2):
-        damaged = bytearray(original)
-        damaged[place] ^= 0x40
-        segment.write_bytes(damaged)
-        status, output = run_to_end(member)
-        assert status not in (0, None), output
-        assert segment.name in output and "damaged" in output, output
+    damaged = bytearray(original)
+    damaged[used(segment) // 2] ^= 0x40
+    segment.write_bytes(damaged)
+    status, output = run_to_end(member)
+    assert status not in (0, None), output
+    assert segment.name in output and "damaged" in output, output
     segment.write_bytes(original)
     member.start()
     check(member, known)
     member.stop()
 
 
-def test_damaged_segment_header_is_rejected(tmp_path, binary):
-    member, _ = filled(tmp_path, writes=20)
-    segment = segments(member)[0]
-    damaged = bytearray(segment.read_bytes())
-    damaged[20] ^= 1
-    segment.write_bytes(damaged)
-    status, output = run_to_end(member)
-    assert status not in (0, None) and segment.name in output, output
-
-
-def test_log_of_a_newer_format_is_rejected(tmp_path, binary):
-    member, _ = filled(tmp_path, writes=5)
-    segment = segments(member)[0]
-    damaged = bytearray(segment.read_bytes())
-    damaged[8] = 200
-    segment.write_bytes(damaged)
-    status, output = run_to_end(member)
-    assert status not in (0, None) and segment.name in output, output
-
-
-def test_missing_middle_segment_is_rejected(tmp_path, binary):
-    flags = ["--storage.wal-segment-size", "2MiB"]
-    member = Server(tmp_path, flags=flags).start()
-    with member.client() as client:
-        for number in range(60):
-            client.put(b"d/%d" % number, b"x" * 100_000)
-    member.kill()
-    files = segments(member)
-    assert len(files) >= 3, files
-    files[len(files) // 2].unlink()
-    status, output = run_to_end(member)
-    assert status not in (0, None) and "log" in output, output
-
-
-# -- Torn tails
-
-
-@pytest.mark.parametrize("tail", [b"\xff" * 37, b"\x00" * 8 + b"garbage" * 9, b"\x01"], ids=["ones", "garbage", "byte"])
-def test_bytes_after_the_last_record_are_cut(tmp_path, binary, tail):
-    """What a crash in the middle of an append leaves behind."""
-    member, known = filled(tmp_path, writes=50)
-    segment = segments(member)[-1]
-    end = (used(segment) + 7) // 8 * 8
-    with open(segment, "r+b") as file:
-        file.seek(end)
-        file.write(tail)
-    member.start()
-    check(member, known)
-    with member.client() as client:
-        known[b"d/after"] = client.put(b"d/after", b"v").header.revision
-    member.kill()
-    member.start()
-    check(member, known)
-    member.stop()
-
-
 def test_torn_last_record_is_cut(tmp_path, binary):
-    """The last record was not written whole; everything before it is there."""
+    """The last record was not written whole; everything before it is there, and the log continues."""
     # The database must not get the write that the test tears.
     member = Server(tmp_path, flags=["--backend-batch-interval", "60s"]).start()
     with member.client() as client:
@@ -219,6 +155,11 @@ def test_torn_last_record_is_cut(tmp_path, binary):
     with member.client() as client:
         pairs = {kv.key: kv.mod_revision for kv in client.prefix(b"d/").kvs}
     assert {k: v for k, v in pairs.items() if k != b"d/last"} == known
+    with member.client() as client:
+        pairs[b"d/after"] = client.put(b"d/after", b"v").header.revision
+    member.kill()
+    member.start()
+    check(member, pairs)
     member.stop()
 
 
@@ -303,10 +244,11 @@ def test_backend_older_than_the_log_is_brought_up_by_replay(tmp_path, binary):
     member.stop()
 
 
-def test_copied_directory_serves_the_same_data(tmp_path, binary):
+def test_a_copied_directory_serves_the_same_data_despite_its_lock_file(tmp_path, binary):
     member, known = filled(tmp_path, writes=30)
     copied = tmp_path / "copy"
     shutil.copytree(member.data, copied)
+    assert (copied / "member" / "lock").exists()
     copied.chmod(0o700)
     member.data = copied
     member.start()

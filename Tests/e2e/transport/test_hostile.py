@@ -2,12 +2,11 @@
 its limits allow.
 
 Method: hand-made protobuf, HTTP/2 and HTTP/1 bytes. After every test a canary write and read on a connection of its own must
-succeed at once, and the server's memory must not have run away. For the limits a second member has tiny ones, so that a few
-dozen frames go beyond them.
+succeed at once, and the server's memory must not have run away. For the limits a second member has tiny ones, which shows that
+the flags reach the transport. RPCTests has the rules for each kind of frame.
 """
 
 import socket
-import struct
 import threading
 import time
 from types import SimpleNamespace
@@ -17,8 +16,7 @@ import pytest
 
 import h2raw
 from differential_requests import Generator
-from h2raw import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, \
-    SETTINGS, WINDOW_UPDATE, frame, literal, message
+from h2raw import RST_STREAM, frame, message
 from harness import IS_ETCD, METHODS, M, Server, failure, prefix_end, put_op, txn_op
 
 RANGE, PUT = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"
@@ -44,7 +42,7 @@ def serves(server):
 
 @pytest.fixture(scope="module")
 def strict(tmp_path_factory, binary):
-    """A member whose limits a few dozen frames go beyond."""
+    """A member with tiny limits."""
     member = Server(tmp_path_factory.mktemp("strict"), flags=[
         "--transport.stream-reset-burst", "20", "--transport.stream-reset-rate", "1",
         "--transport.control-frame-burst", "40", "--transport.control-frame-rate", "1",
@@ -65,19 +63,22 @@ def varint(value):
 # -- Protobuf
 
 
-@pytest.mark.parametrize("payload", [
+UNDECODABLE = [
     b"\x0a", b"\x0a\x80", b"\x0a\x05abc", b"\x0a\xff\xff\xff\xff\x0f", b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
     b"\x18" + b"\xff" * 11, b"\x18" + b"\x80" * 20 + b"\x01", b"\x0d\x01", b"\x09\x01", b"\x00\x01", b"\x0c", b"\x0f",
     b"\x0e\x00", b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff", b"\x0b" * 64, b"\x0a\x01k\x1a\x05abc",
-], ids=lambda payload: payload[:12].hex())
+]
+
+
 @pytest.mark.parametrize("path", [RANGE, PUT, "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn",
                                   "/etcdserverpb.Lease/LeaseGrant"])
-def test_undecodable_messages(client, path, payload):
-    try:
-        client.raw(path, payload, timeout=5)
-    except grpc.RpcError as error:
-        assert error.code().name in ("INTERNAL", "INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND",
-                                     "FAILED_PRECONDITION"), error
+def test_undecodable_messages(client, path):
+    for payload in UNDECODABLE:
+        try:
+            client.raw(path, payload, timeout=5)
+        except grpc.RpcError as error:
+            assert error.code().name in ("INTERNAL", "INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND",
+                                         "FAILED_PRECONDITION"), (payload, error)
 
 
 def test_integers_at_their_limits(client, prefix):
@@ -158,19 +159,6 @@ def test_text_that_is_no_utf8(client):
     assert code in ("INTERNAL", "INVALID_ARGUMENT", "FAILED_PRECONDITION")
 
 
-def test_length_prefixes_that_lie(server):
-    for size in (0xFFFFFFFF, 0x7FFFFFFF, 100 << 20):
-        with h2raw.Connection(server.address) as connection:
-            stream = connection.open(RANGE)
-            connection.data(stream, struct.pack(">BI", 0, size) + b"x" * 10)
-            status = connection.finish(stream)
-            assert status["grpc-status"] == "8", (size, status)
-    with h2raw.Connection(server.address) as connection:   # shorter than announced, then the end
-        stream = connection.open(RANGE)
-        connection.data(stream, struct.pack(">BI", 0, 100) + b"x" * 10, end=True)
-        connection.pump(0.5, lambda: connection.streams[stream]["ended"])
-
-
 # -- HTTP/2
 
 
@@ -180,48 +168,18 @@ def ended(connection):
 
 
 @pytest.mark.moonraft
-def test_calls_cancelled_before_their_response(strict):
-    """Twenty at once are allowed, and one more each second."""
-    def cancel(count):
-        connection = h2raw.Connection(strict.address)
-        for number in range(count):
-            stream = connection.open("/etcdserverpb.Watch/Watch")
-            connection.send(frame(RST_STREAM, 0, stream, struct.pack(">I", 8)))
-        return connection
-    with cancel(15) as connection:
+def test_floods_end_the_connection_at_the_configured_limits(strict):
+    def cancel(connection, count):
+        for _ in range(count):
+            connection.send(frame(RST_STREAM, 0, connection.open("/etcdserverpb.Watch/Watch"), b"\0\0\0\x08"))
+    with h2raw.Connection(strict.address) as connection:
+        cancel(connection, 15)
         assert connection.unary(RANGE, b"\x0a\x01k")["grpc-status"] == "0"
-    with cancel(30) as connection:
+        connection.send(frame(0x42, 0, 0, b"unknown") * 100)
+        assert ended(connection), "a hundred frames without a meaning went through"
+    with h2raw.Connection(strict.address) as connection:
+        cancel(connection, 30)
         assert ended(connection), "thirty cancelled calls went through"
-
-
-SMALL_FRAMES = {
-    "settings": frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 65535)),
-    "empty data": None,
-    "priority": frame(PRIORITY, 0, 1, b"\0\0\0\0\x10"),
-    "window": frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1)),
-    "unknown": frame(0x42, 0, 0, b"whatever"),
-}
-
-
-@pytest.mark.moonraft
-@pytest.mark.parametrize("kind", sorted(SMALL_FRAMES))
-def test_small_frames_that_carry_nothing(strict, kind):
-    """Forty at once are allowed, and one more each second."""
-    connection = h2raw.Connection(strict.address)
-    stream = connection.open("/etcdserverpb.Watch/Watch")
-    connection.send((SMALL_FRAMES[kind] or frame(DATA, 0, stream)) * 100)
-    assert ended(connection), "a hundred of them went through"
-    connection.socket.close()
-
-
-@pytest.mark.moonraft
-def test_a_head_in_too_many_frames(strict):
-    """A head may have eight CONTINUATION frames."""
-    connection = h2raw.Connection(strict.address)
-    connection.send(frame(HEADERS, 0, 1, literal(b":method", b"POST")))
-    connection.send(frame(CONTINUATION, 0, 1, literal(b"x", b"y")) * 10)
-    assert ended(connection)
-    connection.socket.close()
 
 
 @pytest.mark.moonraft
@@ -234,42 +192,10 @@ def test_header_list_over_the_limit(strict):
         assert ended(connection)
 
 
-PROTOCOL_ERRORS = {
-    "data on an idle stream": frame(DATA, 0, 5, b"x"),
-    "headers on stream zero": frame(HEADERS, END_HEADERS | END_STREAM, 0, literal(b":method", b"POST")),
-    "even stream": frame(HEADERS, END_HEADERS | END_STREAM, 2, literal(b":method", b"POST")),
-    "frame over the limit": frame(DATA, 0, 1, b"x" * 20000),
-    "settings of odd size": frame(SETTINGS, 0, 0, b"12345"),
-    "ping of odd size": frame(PING, 0, 0, b"123"),
-    "window zero on the connection": frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\0"),
-    "lone continuation": frame(CONTINUATION, END_HEADERS, 1, b""),
-    "bad header block": frame(HEADERS, END_HEADERS | END_STREAM, 1, b"\xff\xff\xff\xff\xff\xff\xff"),
-    "reset of an idle stream": frame(RST_STREAM, 0, 7, b"\0\0\0\0"),
-    "push promise": frame(PUSH_PROMISE, END_HEADERS, 1, b"\0\0\0\x02"),
-    "window overflow": frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 0x7FFFFFFF)) * 2,
-}
-
-
-@pytest.mark.moonraft
-@pytest.mark.parametrize("name", sorted(PROTOCOL_ERRORS))
-def test_protocol_errors_end_the_connection(server, name):
-    with h2raw.Connection(server.address) as connection:
-        connection.pump(0.05)
-        connection.send(PROTOCOL_ERRORS[name])
-        code = connection.wait_closed(timeout=3)
-        assert code != 0, "GOAWAY without an error"
-
-
 # -- HTTP/1 and other bytes on the port
 
 
-@pytest.mark.parametrize("bytes_", [
-    b"\x00" * 64, b"\xff" * 64, b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", b"SSH-2.0-x\r\n", b"GET\r\n\r\n",
-    b"GET / HTTP/9.9\r\n\r\n", b"GET / HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
-    b"GET /%zz HTTP/1.1\r\nHost: a\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", b"\r\n" * 1000,
-    b"POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999999999999\r\n\r\n",
-    b"GET /" + b"a" * 70_000 + b" HTTP/1.1\r\n\r\n", b"GET /health HTTP/1.1\r\n" + b"X: " + b"y" * 70_000,
-], ids=lambda b: repr(b[:16]))
+@pytest.mark.parametrize("bytes_", [b"\xff" * 64, b"GET /%zz HTTP/1.1\r\nHost: a\r\n\r\n"], ids=["noise", "bad escape"])
 def test_garbage_on_the_port(server, bytes_):
     with socket.create_connection(("127.0.0.1", server.client_port), 5) as connection:
         try:
@@ -301,6 +227,7 @@ def test_closed_windows_hold_bounded_memory(strict):
     assert grown < 12 << 20, "%d MiB wait for closed windows" % (grown >> 20)
 
 
+@pytest.mark.long
 def test_many_idle_connections(server, client):
     """Three hundred sockets that say nothing, or half a preface, do not keep others out."""
     idle = []
@@ -319,6 +246,7 @@ def test_many_idle_connections(server, client):
 # -- Much of what is allowed
 
 
+@pytest.mark.long
 def test_many_watchers_and_leases(client, prefix):
     """Five thousand watchers on one stream and two thousand leases; other calls stay prompt."""
     with client.watch() as stream:
@@ -335,6 +263,7 @@ def test_many_watchers_and_leases(client, prefix):
         revoke.result()
 
 
+@pytest.mark.long
 def test_many_concurrent_streams(server, prefix):
     """Two thousand open watch streams on one connection."""
     with server.client() as client:

@@ -1,7 +1,7 @@
 import CMoonraftLua
+import MoonraftBase
 import MoonraftLogging
 import MoonraftPluginSinks
-import MoonraftSettings
 
 /// The host's clock, replaced in tests.
 package struct PluginClock: Sendable {
@@ -22,6 +22,9 @@ package struct PluginClock: Sendable {
 
 /// What plugins need from the node: directories, clock, log and limits.
 package struct PluginEnvironment: Sendable {
+    package static let defaultAuditRule = AuditRule.each
+    package static let defaultAuditTimeout = Duration.seconds(5)
+
     /// The directory of relative paths in configuration keys of type `file`.
     package var configurationDirectory: String
     /// The directory of the sinks.
@@ -33,9 +36,9 @@ package struct PluginEnvironment: Sendable {
     package var log: @Sendable (PluginLogEntry) -> Void = { _ in }
     /// Values that must not be written to files.
     package var secrets = SecretPrefixes()
-    package var auditRule = NodeConfiguration.Plugins.AuditRule.each
+    package var auditRule = defaultAuditRule
     /// How long a request waits for a required audit record.
-    package var auditTimeout = NodeConfiguration().plugins.auditTimeout
+    package var auditTimeout = defaultAuditTimeout
     /// False where the files and environment variables of the members are unknown, as in `moonctl plugin push`.
     package var isOnMember = true
     /// The prefix of request ids: `MEMBER/`, or empty.
@@ -60,7 +63,7 @@ package struct PluginEnvironment: Sendable {
     /// `NAME/`, so the id of a request names the member whose files have its record. Empty for the default name, which
     /// only a single member has.
     package static func idPrefix(ofMember name: String) -> String {
-        if name == NodeConfiguration().member.name { return "" }
+        if name == defaultMemberName { return "" }
         let plain = name.unicodeScalars.prefix(maxNameLength).map { scalar -> Character in
             let isPlain = scalar.isASCII && (scalar.properties.isAlphabetic || scalar.properties.numericType != nil)
             return isPlain || "-_.".unicodeScalars.contains(scalar) ? Character(scalar) : "_"

@@ -1,6 +1,6 @@
 import MoonraftBase
-import MoonraftCallback
 import MoonraftText
+import MoonraftThreads
 import Synchronization
 
 /// Counts for `limit.take`: the events in the current second, on this member and on the others.

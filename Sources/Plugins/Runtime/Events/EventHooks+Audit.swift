@@ -1,6 +1,5 @@
 import CMoonraftLua
-import MoonraftRPC
-import MoonraftSettings
+import MoonraftBase
 
 extension EventHooks {
     /// Whether every required plugin has written a record.
@@ -25,10 +24,10 @@ extension EventHooks {
 
     /// Required plugins whose sink failed, with the message for waiting requests.
     package struct AuditFlush: Sendable {
-        fileprivate let rule: NodeConfiguration.Plugins.AuditRule
+        fileprivate let rule: AuditRule
         fileprivate var failures: [(auditor: UInt64, status: RPCStatus)] = []
 
-        fileprivate init(_ rule: NodeConfiguration.Plugins.AuditRule) { self.rule = rule }
+        fileprivate init(_ rule: AuditRule) { self.rule = rule }
 
         package func outcome(_ receipt: AuditReceipt) -> AuditOutcome {
             let failed = failures.reduce(receipt.rejectingPlugins) { $0 | ($1.auditor & receipt.writers) }

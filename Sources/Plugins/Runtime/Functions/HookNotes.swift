@@ -1,5 +1,5 @@
+import MoonraftBase
 import MoonraftKVCodec
-import MoonraftRPC
 import MoonraftStateMachine
 
 /// What one call of a hook has done besides returning. The host functions fill it, and it is cleared before the next call.

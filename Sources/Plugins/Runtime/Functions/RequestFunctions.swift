@@ -1,5 +1,5 @@
 import CMoonraftLua
-import MoonraftRPC
+import MoonraftBase
 import MoonraftText
 
 /// The methods of requests and their operations.

@@ -1,5 +1,5 @@
+import MoonraftBase
 import MoonraftKVCodec
-import MoonraftRPC
 import MoonraftStateMachine
 
 /// `req:require` and `op:require`. Reads the table of a requirement.

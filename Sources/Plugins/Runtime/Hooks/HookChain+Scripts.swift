@@ -1,6 +1,6 @@
 // Procedures, timers and jobs. They run like `admit_mutate` hooks on a request that has no writes yet.
 
-import MoonraftRPC
+import MoonraftBase
 import MoonraftStateMachine
 import MoonraftText
 

@@ -1,5 +1,5 @@
 import CMoonraftLua
-import MoonraftRPC
+import MoonraftBase
 import MoonraftStateMachine
 
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and

@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 import MoonraftStateMachine
 
 /// The plugins' requirements for one request. The log entry holds the conditions. This object holds the plugin that set

@@ -1,5 +1,5 @@
 import CMoonraftLua
-import MoonraftRPC
+import MoonraftBase
 import MoonraftText
 
 /// The names that a plugin's code can use, and what is known about them.

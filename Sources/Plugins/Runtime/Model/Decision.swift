@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 
 /// The result of one check of a request: by users and roles, by a chain of hooks, or by the server itself.
 package enum Decision: Sendable, Equatable {

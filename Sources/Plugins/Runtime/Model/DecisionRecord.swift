@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 
 /// Names a binding in records: its id and its package's version.
 package struct PluginLabel: Sendable {

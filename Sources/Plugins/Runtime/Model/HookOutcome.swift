@@ -1,7 +1,7 @@
 // What a hook has said is the same in every mode. `Ruling` is the only place where enforce, warn, audit, shadow and dry runs
 // differ.
 
-import MoonraftRPC
+import MoonraftBase
 import MoonraftText
 
 /// The result of one call of a request hook, a procedure, a timer or a job.

@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 import MoonraftStateMachine
 
 /// A requirement of the running hook for its request, from `req:require`.

@@ -1,7 +1,6 @@
 import FoundationEssentials
 import MoonraftCryptography
 import MoonraftHTTPClient
-import MoonraftRPC
 import NIOCore
 import NIOHTTP1
 

@@ -41,6 +41,16 @@ package enum PluginTestRunner {
         return try run(path: path)
     }
 
+    /// Runs the tests of a package that is only in memory, and describes the first failure. Nil if no test fails.
+    package static func firstFailure(of package: PluginPackage, libraries: [PluginPackage], in directory: String)
+        throws -> String?
+    {
+        let failures = try run(package, libraries: libraries, in: directory).failures
+        return failures.first.map {
+            "\(failures.count) tests of \(package.name) fail, first \"\($0.name)\": \($0.failure ?? "")"
+        }
+    }
+
     private static func run(
         _ package: PluginPackage, updatesGolden: Bool, seed: UInt64
     ) throws(PluginError) -> PluginTestReport {

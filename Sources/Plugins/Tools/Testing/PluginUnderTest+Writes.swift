@@ -1,7 +1,7 @@
 // The requests of a test that change its store: writes, leases, calls, timers and jobs.
 
+import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftStateMachine
 
 extension PluginUnderTest {

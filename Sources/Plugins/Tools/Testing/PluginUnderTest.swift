@@ -1,7 +1,6 @@
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
-import MoonraftRPC
 import MoonraftTOML
 import Synchronization
 

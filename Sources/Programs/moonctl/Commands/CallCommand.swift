@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftAdminWire
 import MoonraftWire
 
 /// `call`: runs a procedure of a plugin. It never repeats a call, because the first one may have taken effect.

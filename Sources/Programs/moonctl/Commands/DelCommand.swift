@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftAdminWire
 import MoonraftWire
 
 /// `del`: deletes one key or a range.

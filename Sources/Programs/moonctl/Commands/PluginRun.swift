@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftProgress
 import MoonraftWire

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftWire
 
 /// The flags of `put` and `del` that only Moonraft's client has.

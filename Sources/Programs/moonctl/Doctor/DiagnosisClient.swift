@@ -1,5 +1,5 @@
 import Moonraft
-import MoonraftWire
+import MoonraftAdminWire
 
 /// Asks a cluster for its diagnosis, also while it has no quorum and nobody can log in.
 actor DiagnosisClient {

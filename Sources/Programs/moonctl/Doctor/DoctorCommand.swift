@@ -1,7 +1,7 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 import Moonraft
-import MoonraftWire
+import MoonraftAdminWire
 import SwiftProtobuf
 
 /// `doctor`: what is wrong with a cluster, and what to do about it.

@@ -1,5 +1,5 @@
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 /// The findings of a diagnosis, for people and for programs.
 struct DoctorReport: Report {

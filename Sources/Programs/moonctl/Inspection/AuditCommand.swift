@@ -1,8 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftAuditView
-import MoonraftWire
 
 /// `audit`: searches the audit files of all members through one of them.
 struct AuditCommand: ClientCommand {

@@ -1,5 +1,5 @@
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 extension Moonraftpb_DryRunResponse: Report {
     /// The characters of a value that the simple format shows.

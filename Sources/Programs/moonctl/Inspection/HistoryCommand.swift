@@ -1,8 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 /// `history`: the versions of one key.
 struct HistoryCommand: ClientCommand {

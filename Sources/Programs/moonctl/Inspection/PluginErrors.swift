@@ -1,7 +1,7 @@
 import ArgumentParser
 import Moonraft
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 /// `plugin errors`: the errors of scripts, which clients do not get.
 struct PluginErrors: ClientCommand {

@@ -2,10 +2,10 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftAdminWire
 import MoonraftKVCodec
 import MoonraftProgress
 import MoonraftText
-import MoonraftWire
 
 /// `plugin scan --live`. ``CommandLineAdapter`` chooses between this command and the scan of a local file.
 struct PluginLiveScan: ClientCommand {

@@ -1,8 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftProgress
-import MoonraftWire
 
 /// `usage`: what fills the database.
 struct UsageCommand: ClientCommand {

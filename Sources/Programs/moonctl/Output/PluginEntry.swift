@@ -1,5 +1,5 @@
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 /// One plugin on one node.
 struct PluginEntry: Sendable {

@@ -1,5 +1,5 @@
+import MoonraftAdminWire
 import MoonraftText
-import MoonraftWire
 
 /// The part of `plugin status` about procedures, timers, jobs, and what hooks have missed.
 enum ScriptReport {

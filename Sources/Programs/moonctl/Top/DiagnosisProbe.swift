@@ -1,5 +1,5 @@
 import Moonraft
-import MoonraftWire
+import MoonraftAdminWire
 import Synchronization
 
 /// Polls the diagnosis of a cluster for `top`.

@@ -1,7 +1,7 @@
 import ArgumentParser
+import MoonraftAdminWire
 import MoonraftProgress
 import MoonraftText
-import MoonraftWire
 
 /// The part of `top` that says who causes the load.
 struct LoadReport {

@@ -1,7 +1,7 @@
 import Moonraft
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftProgress
-import MoonraftWire
 
 /// The overview as text: for the live view, for a single snapshot, and for programs.
 struct TopReport: Report {

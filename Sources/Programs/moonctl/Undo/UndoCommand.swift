@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftProgress
 import MoonraftText

@@ -3,6 +3,7 @@
 // The loop keeps its own copy of the users and roles, and refreshes it when one atomic value of the node's status
 // changes. So a request costs one atomic load without authentication, and one lookup with a cached token.
 
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime

@@ -1,9 +1,9 @@
 // The permissions that each request requires. Every method passes through here, so none can be forgotten.
 // `UserPermissions` defines the permissions for commands, because the state machine checks them again.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 

@@ -1,8 +1,9 @@
 // Hashes and checks passwords off the event loops. bcrypt takes tens of milliseconds by design.
 
-import MoonraftNode
+import MoonraftBase
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 
 /// One thread for the passwords of the cluster's users.

@@ -2,7 +2,6 @@
 
 import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftStateMachine
 import NIOCore
 

@@ -1,8 +1,8 @@
 // How a request waits for each ``Decision/Dependency``.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore

@@ -1,5 +1,5 @@
+import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 
 /// One step in the admission of a request. `Admission+Checks.swift` implements them.
 enum AdmissionCheck {

@@ -3,7 +3,6 @@
 
 import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore

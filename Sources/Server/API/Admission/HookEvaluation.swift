@@ -4,6 +4,7 @@ import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftThreads
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 final class HookEvaluation {

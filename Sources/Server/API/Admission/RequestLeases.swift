@@ -1,6 +1,6 @@
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftStateMachine
 
 /// The keys of all leases that one request uses, for its hooks.

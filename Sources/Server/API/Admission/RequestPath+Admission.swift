@@ -1,5 +1,6 @@
 // Which checks each kind of request passes. Users and roles decide first, then the plugins.
 
+import MoonraftBase
 import MoonraftRPC
 
 extension [AdmissionCheck] {

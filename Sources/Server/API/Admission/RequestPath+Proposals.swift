@@ -1,9 +1,9 @@
 // Proposes the requests that the member makes itself, or for a client whose call may have ended.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftWire

@@ -1,7 +1,7 @@
 import MoonraftBase
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftStateMachine
+import MoonraftThreads
 
 /// A call of a procedure, or a step of a timer or a job, on its way through admission. Confined to the request's loop.
 final class ScriptRequest {

@@ -2,6 +2,7 @@
 // ranges and leases (etcd api/v3lock, api/v3election over client/v3/concurrency). Plugins check each of them as if the
 // client had sent it, so that a lock cannot bypass a policy.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime

@@ -2,9 +2,9 @@
 // below the prefix. One deletion or one gap in the events can make many calls do this at the same time. So they take
 // turns: one round of the event loop examines a limited number of keys, and the range thread reads long queues.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftRPC
 import MoonraftStateMachine
 import NIOCore
 

@@ -1,5 +1,6 @@
 // v3lockpb.Lock.Unlock, and v3electionpb.Election without Campaign and Observe. These calls do not wait.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

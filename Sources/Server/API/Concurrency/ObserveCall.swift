@@ -1,6 +1,7 @@
 // v3electionpb.Election.Observe: sends the current leader with its value, then every change, in order (etcd
 // client/v3/concurrency, election.go, observe).
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC

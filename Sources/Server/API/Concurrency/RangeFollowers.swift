@@ -4,6 +4,7 @@
 // They differ from the watchers in the hub. They are only notified of events and read the rest from the store
 // themselves. So nothing is encoded for them, and none can fall behind.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC

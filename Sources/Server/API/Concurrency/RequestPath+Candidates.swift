@@ -1,7 +1,6 @@
 // Removes the key of a lock call or a campaign whose client never got the response.
 
 import MoonraftBase
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore

@@ -1,9 +1,9 @@
 // Reads new audit records for the console without blocking on their disk.
 
+import MoonraftAuditSearch
 import MoonraftBase
-import MoonraftNode
 import MoonraftPluginHost
-import MoonraftPluginTools
+import MoonraftThreads
 
 /// Runs each read of an ``AuditTail`` on a separate thread. While a read hangs, the console gets no records, but it
 /// still gets all other data. Confined to the thread of the feed.

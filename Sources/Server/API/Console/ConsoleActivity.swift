@@ -1,9 +1,10 @@
 // Activity on this member: plugin decisions, audit records and expiring leases.
 
 import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftAuditSearch
 import MoonraftNode
 import MoonraftPluginHost
-import MoonraftPluginTools
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftWire

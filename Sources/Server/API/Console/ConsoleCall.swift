@@ -1,5 +1,6 @@
 // moonraftpb.Console: what the console shows beyond etcd's API.
 
+import MoonraftBase
 import MoonraftRPC
 import MoonraftStateMachine
 

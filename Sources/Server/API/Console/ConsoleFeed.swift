@@ -1,10 +1,12 @@
 // Collects what consoles show, once for all of them.
 
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
+import MoonraftThreads
 import NIOCore
 import Synchronization
 

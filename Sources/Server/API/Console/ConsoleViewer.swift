@@ -1,4 +1,6 @@
 import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine

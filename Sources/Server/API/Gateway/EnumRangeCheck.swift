@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import SwiftProtobuf
 
 /// Rejects a message with an enum number beyond 32 bits, as etcd does. The binary format has no such numbers, so run this

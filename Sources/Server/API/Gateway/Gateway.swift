@@ -1,6 +1,8 @@
 // etcd's JSON gateway: the API as JSON over HTTP. A request becomes a call of the same method that gRPC clients use, so
 // users, limits, plugins and metrics are the same.
 
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftCryptography
 import MoonraftRPC
 import MoonraftText

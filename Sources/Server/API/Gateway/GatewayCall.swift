@@ -1,5 +1,6 @@
 // One call of a JSON client.
 
+import MoonraftBase
 import MoonraftRPC
 
 /// Translates between a client's JSON and the messages of its call. Confined to its event loop.

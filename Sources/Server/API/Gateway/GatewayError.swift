@@ -1,6 +1,6 @@
 // Errors in the form of etcd's JSON gateway.
 
-import MoonraftRPC
+import MoonraftBase
 import MoonraftText
 import NIOHTTP1
 

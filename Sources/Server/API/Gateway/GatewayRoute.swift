@@ -1,5 +1,6 @@
 // The paths of etcd's JSON gateway.
 
+import MoonraftAdminWire
 import MoonraftWire
 import SwiftProtobuf
 

@@ -1,4 +1,4 @@
-import MoonraftRPC
+import MoonraftBase
 import SwiftProtobuf
 
 /// Reads the messages in a request body with SwiftProtobuf's JSON decoder.

@@ -1,5 +1,6 @@
 // `GET /plugins` and `POST /plugins/reload`. Each becomes a call of the Plugins service, which checks the caller.
 
+import MoonraftBase
 import MoonraftRPC
 import SwiftProtobuf
 

@@ -1,3 +1,4 @@
+import MoonraftAdminWire
 import MoonraftAuditView
 import MoonraftBase
 import MoonraftDiagnosis

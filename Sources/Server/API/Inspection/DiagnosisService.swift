@@ -1,11 +1,14 @@
 // Inspection.Diagnose, and its twin for a member without a quorum. SECURITY.md explains what the twin gives away.
 
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftDiagnosis
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import MoonraftWire
 import NIOCore
 

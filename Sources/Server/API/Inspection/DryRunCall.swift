@@ -2,6 +2,8 @@
 // the state machine checks its entry instead of applying it.
 
 import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC

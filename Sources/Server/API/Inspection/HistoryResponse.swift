@@ -1,13 +1,13 @@
 // The times and authors of the versions of a key. Their records hold neither.
 
 import FoundationEssentials
+import MoonraftAdminWire
 import MoonraftAuditView
 import MoonraftMVCC
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftStateMachine
 import MoonraftText
-import MoonraftWire
 
 extension Moonraftpb_KeyVersion {
     /// - Parameter estimates: for revisions from before the cluster had its table of times.

@@ -1,9 +1,11 @@
 // moonraftpb.Inspection: the history of a key, the usage of a prefix, and the audit records and plugins of all members.
 
 import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftAuditSearch
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftPluginTools
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire

@@ -1,12 +1,14 @@
 import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftBase
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
-import MoonraftPluginTools
 import MoonraftRPC
 import MoonraftText
+import MoonraftThreads
 import MoonraftWire
 import NIOCore
 import Synchronization

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftAdminWire
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftPluginRuntime

@@ -1,6 +1,6 @@
 import MoonraftBase
-import MoonraftNode
 import MoonraftRPC
+import MoonraftThreads
 import MoonraftTracing
 
 /// Collects the spans of a sampled call, and exports them when it ends. Confined to the loop of the call.

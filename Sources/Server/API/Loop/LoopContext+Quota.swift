@@ -4,10 +4,10 @@
 // that another member has already acknowledged. So a write that does not seem to fit waits until the member is up to date.
 // The leader limits the writes of all members together (Replica+Quota.swift).
 
-import MoonraftNode
-import MoonraftRPC
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
 
 extension LoopContext {

@@ -1,5 +1,7 @@
 // An event loop's access to the node: the store, proposals, queries to the replica, and response headers.
 
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

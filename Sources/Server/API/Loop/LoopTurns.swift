@@ -2,6 +2,7 @@
 
 import MoonraftBase
 import MoonraftNode
+import MoonraftThreads
 import NIOCore
 
 /// Schedules the replica's turn at the end of the loop's round, after all ready sockets have been read. One turn then

@@ -1,3 +1,4 @@
+import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode

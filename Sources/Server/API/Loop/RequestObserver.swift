@@ -1,11 +1,11 @@
 // Reports slow requests, without values: one log line each, and the slowest to the monitor.
 
-import Foundation
+import FoundationEssentials
+import MoonraftAdminWire
 import MoonraftBase
-import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
-import MoonraftWire
+import MoonraftThreads
 import NIOCore
 
 /// Checks the finished calls of one event loop.

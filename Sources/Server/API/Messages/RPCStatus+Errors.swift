@@ -5,7 +5,6 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC

@@ -1,5 +1,6 @@
 // Metrics about the duration of calls and of applied log entries, and about client versions.
 
+import MoonraftAPIOptions
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftRPC

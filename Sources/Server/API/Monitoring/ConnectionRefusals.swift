@@ -2,8 +2,8 @@
 
 import Logging
 import MoonraftBase
-import MoonraftNode
 import MoonraftRPC
+import MoonraftThreads
 import Synchronization
 
 /// Logs refused connections, at most one line in ten seconds for each reason. The next line says how many were not

@@ -1,5 +1,7 @@
 // The statistics of this member that every user may see.
 
+import MoonraftAPIOptions
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftNode
 import MoonraftPeering

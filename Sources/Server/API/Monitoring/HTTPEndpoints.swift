@@ -1,5 +1,6 @@
 // HTTP on the client port: /health, /livez, /readyz, /version, /metrics, /plugins, /console, and /v3 for the JSON gateway.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

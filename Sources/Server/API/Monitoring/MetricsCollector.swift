@@ -1,5 +1,7 @@
 // Collects the data for `/metrics` from the threads that own it.
 
+import MoonraftAPIOptions
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDiagnosis
 import MoonraftMetrics
@@ -7,7 +9,7 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
-import MoonraftWire
+import MoonraftThreads
 import NIOCore
 import Synchronization
 

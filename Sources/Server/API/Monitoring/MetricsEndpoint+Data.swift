@@ -1,8 +1,9 @@
 // The metrics of the disk, the store and the leases.
 
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
-import MoonraftRPC
 import MoonraftStateMachine
 
 extension MetricsEndpoint {

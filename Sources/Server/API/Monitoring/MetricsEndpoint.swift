@@ -1,5 +1,7 @@
 // Writes `/metrics`: the server's own metrics, mostly under etcd's names, and those of plugins.
 
+import MoonraftAPIOptions
+import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering

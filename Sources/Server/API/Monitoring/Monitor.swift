@@ -1,10 +1,12 @@
+import MoonraftAPIOptions
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDiagnosis
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC
-import MoonraftWire
+import MoonraftThreads
 import NIOCore
 import Synchronization
 

@@ -4,6 +4,7 @@ import MoonraftBase
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
+import MoonraftThreads
 
 /// Writes the series of all peers, family by family.
 enum PeerMetrics {

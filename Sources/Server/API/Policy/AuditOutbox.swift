@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC

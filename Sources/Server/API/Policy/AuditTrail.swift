@@ -6,6 +6,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 final class AuditTrail {

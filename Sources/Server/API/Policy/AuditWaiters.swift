@@ -1,5 +1,6 @@
 // Requests that wait for their required audit record.
 
+import MoonraftBase
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC

@@ -1,7 +1,7 @@
 // The identity of a client. A plugin may still have to determine it.
 
+import MoonraftBase
 import MoonraftPluginRuntime
-import MoonraftRPC
 
 /// The client's identity, as far as it is known without waiting.
 enum CallerIdentity {

@@ -9,6 +9,7 @@ import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
 
 /// The pending writes and the waiting requests of one event loop. Confined to that loop.

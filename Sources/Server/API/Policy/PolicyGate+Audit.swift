@@ -1,9 +1,9 @@
 // Creates the audit records of requests.
 
 import MoonraftBase
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftThreads
 
 extension PolicyGate {
     /// A request after its hooks.

@@ -6,6 +6,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 
 extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {

@@ -2,6 +2,7 @@
 // the memory of a few parts, whatever its size.
 
 import DequeModule
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC

@@ -4,6 +4,7 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
+import MoonraftThreads
 import NIOConcurrencyHelpers
 import NIOCore
 

@@ -2,10 +2,9 @@
 
 import MoonraftBase
 import MoonraftMVCC
-import MoonraftNode
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 
 /// A request that waits for its command to be applied.
 final class PendingWrite: ResponseWaiter, @unchecked Sendable {

@@ -1,7 +1,7 @@
 // Helpers for administrative calls: generated messages, queries to the replica, and work on the backend's thread. These
 // calls are rare, so the code is simple rather than fast.
 
-import MoonraftRPC
+import MoonraftBase
 import MoonraftReplica
 import MoonraftStorage
 import MoonraftWire

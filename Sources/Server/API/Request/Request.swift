@@ -1,11 +1,12 @@
 // The path of a request, from its message to its response.
 
+import MoonraftBase
 import MoonraftKVCodec
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
 
 /// A client's request.

@@ -1,5 +1,6 @@
 // Logs the requests that users and roles reject, and checks the permission to renew a lease.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftReplica

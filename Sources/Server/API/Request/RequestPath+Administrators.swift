@@ -3,6 +3,7 @@
 // The address of a client proves nothing: behind a proxy on the member's machine, every client is local. So it counts
 // only on a member that has no way to identify anybody.
 
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine

@@ -1,5 +1,6 @@
 // Authenticates the sender of a costly request before that request is decoded.
 
+import MoonraftBase
 import MoonraftPluginRuntime
 import MoonraftRPC
 

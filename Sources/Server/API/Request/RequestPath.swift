@@ -1,5 +1,6 @@
 // The entry point for requests on one event loop.
 
+import MoonraftBase
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine

@@ -1,5 +1,6 @@
 // etcdserverpb.Auth: users, roles and permissions. The state machine decides whether a change is valid.
 
+import MoonraftBase
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftText

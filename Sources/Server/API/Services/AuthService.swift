@@ -1,5 +1,6 @@
 // etcdserverpb.Auth: logins, and whether authentication is on. AuthService+Users.swift has the rest.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftRPC

@@ -10,6 +10,7 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftText
+import MoonraftThreads
 import MoonraftWire
 
 /// The Cluster service of one event loop.

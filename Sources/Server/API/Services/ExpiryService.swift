@@ -3,7 +3,6 @@
 
 import DequeModule
 import MoonraftBase
-import MoonraftCallback
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine

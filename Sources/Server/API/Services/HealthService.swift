@@ -1,5 +1,6 @@
 // grpc.health.v1.Health. As in etcd, only the empty service name has a status. It means the whole server.
 
+import MoonraftBase
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica

@@ -6,6 +6,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftText
+import MoonraftThreads
 import MoonraftWire
 
 /// An administrator begins or cancels a run of a job.

@@ -3,6 +3,7 @@
 // The log entry of a write is a header and the bytes of the request. Reads are served from the store on this event
 // loop, except for long ranges and records that are not in memory.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

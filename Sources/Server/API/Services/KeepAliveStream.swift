@@ -1,5 +1,6 @@
 // etcdserverpb.Lease.LeaseKeepAlive.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime

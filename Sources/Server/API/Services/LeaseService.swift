@@ -1,8 +1,8 @@
 // etcdserverpb.Lease without LeaseKeepAlive.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 

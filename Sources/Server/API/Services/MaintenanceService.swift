@@ -7,6 +7,7 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 import MoonraftWire
 import SwiftProtobuf
 

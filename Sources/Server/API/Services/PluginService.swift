@@ -7,6 +7,7 @@ import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftText
+import MoonraftThreads
 import MoonraftWire
 import SwiftProtobuf
 

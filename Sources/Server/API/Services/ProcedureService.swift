@@ -2,6 +2,7 @@
 // arguments. The result takes the place of the previous value. Clients do not repeat a put, so that suits a call that
 // must take effect at most once.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC

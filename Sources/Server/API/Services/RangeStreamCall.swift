@@ -3,6 +3,7 @@
 // The first chunk fixes the revision and holds ten keys. Later chunks grow to about the size of the largest request.
 // The last chunk also carries the header, `more` and `count`.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode

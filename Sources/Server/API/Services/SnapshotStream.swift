@@ -8,6 +8,7 @@
 // more. So a slow client needs neither memory nor a file, and it delays nobody else.
 
 import MoonraftBackup
+import MoonraftBase
 import MoonraftRPC
 import NIOCore
 

@@ -6,9 +6,9 @@ import MoonraftBolt
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftNode
-import MoonraftRPC
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// Makes and reads one copy, on a thread that ends afterwards.

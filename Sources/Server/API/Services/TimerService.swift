@@ -3,11 +3,9 @@
 // change of leader.
 
 import MoonraftBase
-import MoonraftCallback
-import MoonraftNode
 import MoonraftPluginRuntime
-import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
 
 /// The timers and jobs of a member. Confined to its first event loop.

@@ -1,8 +1,8 @@
 // Encodes watch responses. Each watcher gets its own head; watchers that want the same events share their encoding.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftRPC
 
 /// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {

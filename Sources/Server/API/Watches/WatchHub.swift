@@ -8,12 +8,13 @@
 // join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
 import DequeModule
-import Foundation
+import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
-import MoonraftWire
 import NIOCore
 
 /// The watch hub of one event loop.

@@ -1,5 +1,6 @@
 // One Watch stream: creates and cancels watchers and sends their events (etcd api/v3rpc/watch.go).
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC

@@ -1,5 +1,6 @@
 // One watcher of one stream.
 
+import MoonraftBase
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftStateMachine

@@ -34,10 +34,15 @@ package struct Timeline: Sendable {
         }
     }
 
-    /// All histories in a store, the one that was written last at the end.
+    /// All histories in a store, the one that was written last at the end. Members may change the store meanwhile.
     package static func all(in store: any ObjectStore) throws -> [Timeline] {
-        let bases = try store.list(BackupName.prefix).compactMap(BackupName.init)
-        let changes = try store.list(ChangesName.prefix).compactMap(ChangesName.init)
+        // A list is not atomic. It can miss both a deleted object and its replacement, but then the next list has the latter.
+        func listTwice(_ prefix: String) throws -> [String] {
+            try Set(store.list(prefix)).union(store.list(prefix)).sorted()
+        }
+        // A base backup expires before its changes. In this order, no base backup is listed without them.
+        let changes = try listTwice(ChangesName.prefix).compactMap(ChangesName.init)
+        let bases = try listTwice(BackupName.prefix).compactMap(BackupName.init)
         return Set(bases.map(\.history) + changes.map(\.history))
             .map { Timeline(history: $0, bases: bases, changes: changes) }
             .sorted { ($0.newest.time, $0.history) < ($1.newest.time, $1.history) }

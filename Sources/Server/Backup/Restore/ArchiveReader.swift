@@ -41,7 +41,9 @@ package struct ArchiveReader {
     }
 
     /// An object can disappear when a member merges it. The archive is then listed again, this often in a row at most.
-    private static let maxRelistings = 3
+    static let maxRelistings = 3
+    /// A base backup can expire with its changes while they are read. The work then starts again, this often at most.
+    static let maxRestarts = 3
     /// No member writes a longer object of changes.
     private static let maxChangeBytes = 2 << 30
 
@@ -63,6 +65,12 @@ package struct ArchiveReader {
         }
     }
 
+    init(_ store: any ObjectStore, _ options: Options) {
+        self.store = store
+        self.options = options
+        file = nil
+    }
+
     /// The histories that the options select.
     package func timelines() throws -> [Timeline] {
         if file != nil { throw ArchiveError("this is a single backup, and not an archive") }
@@ -72,6 +80,27 @@ package struct ArchiveReader {
             throw ArchiveError("there are no backups\(wanted) in \(store.location)")
         }
         return all
+    }
+
+    /// The present objects of the same history; nil if there are none.
+    private func relist(_ timeline: Timeline) throws -> Timeline? {
+        try Timeline.all(in: store).first { $0.history == timeline.history }
+    }
+
+    /// Repeats `work` with a new list if it misses an object, and a base backup has expired since the last list.
+    private func restartingAfterExpiry<Value>(_ first: Timeline, _ work: (Timeline) throws -> Value) throws -> Value {
+        var listed = first
+        for _ in 0..<Self.maxRestarts {
+            do {
+                return try work(listed)
+            } catch let error as ArchiveError where error.isMissingObject {
+                guard let present = try relist(listed), !Set(listed.bases).isSubset(of: present.bases) else {
+                    throw error
+                }
+                listed = present
+            }
+        }
+        return try work(listed)
     }
 
     // MARK: One point
@@ -85,9 +114,18 @@ package struct ArchiveReader {
     package func restore(to point: RestorePoint, onlyKeys: Bool = false, _ body: (ReplayedState) throws -> Void) throws
         -> ReplayedState
     {
-        var timeline = try file == nil ? timeline(holding: point) : nil
+        if file != nil { return try restore(to: point, in: nil, onlyKeys: onlyKeys, body) }
+        // No object is downloaded after the call of `body`, so a restart never repeats that call.
+        return try restartingAfterExpiry(timeline(holding: point)) {
+            try restore(to: point, in: $0, onlyKeys: onlyKeys, body)
+        }
+    }
+
+    private func restore(
+        to point: RestorePoint, in listed: Timeline?, onlyKeys: Bool, _ body: (ReplayedState) throws -> Void
+    ) throws -> ReplayedState {
+        var timeline = listed
         let state = try base(for: point, in: timeline, onlyKeys: onlyKeys)
-        let listed = timeline
         func accept(_ state: ReplayedState) throws {
             try Self.check(state, for: point, in: listed)
             try body(state)
@@ -222,7 +260,9 @@ package struct ArchiveReader {
         func reading<Value>(_ name: ChangesName?, _ step: () throws -> Value) throws -> Value {
             do { return try step() } catch {
                 let reason = name.map { "\(store.location)/\($0.text): \(error)" } ?? "\(error)"
-                throw Self.failure(reason, lastGood: good.description, good.revision)
+                var failure = Self.failure(reason, lastGood: good.description, good.revision)
+                failure.isMissingObject = (error as? ArchiveError)?.isMissingObject == true
+                throw failure
             }
         }
         while !isReached,
@@ -264,7 +304,7 @@ package struct ArchiveReader {
     /// The object that follows an index; nil if there is none.
     private func download(after index: LogIndex, _ timeline: inout Timeline?) throws -> (ChangesName, [UInt8])? {
         var relistings = 0
-        while let history = timeline?.history, let name = timeline?.next(after: index) {
+        while let listed = timeline, let name = listed.next(after: index) {
             var bytes: [UInt8] = []
             do {
                 try store.read(name.text, with: options.identities) {
@@ -276,7 +316,11 @@ package struct ArchiveReader {
                 return (name, bytes)
             } catch let error as ArchiveError where error.isMissingObject && relistings < Self.maxRelistings {
                 relistings += 1
-                timeline = try Timeline.all(in: store).first { $0.history == history }
+                // A new base backup may be ahead of the changes, and would look like the end of a gap.
+                let changes = try relist(listed)?.changes ?? []
+                timeline = Timeline(history: listed.history, bases: listed.bases, changes: changes)
+                // Without a replacement, an older state would pass for the newest.
+                if timeline?.next(after: index) == nil { throw error }
             }
         }
         return nil
@@ -289,30 +333,34 @@ package struct ArchiveReader {
     /// - Parameter report: called for each backup, with the last state that follows from it.
     package func verifyAll(_ report: (BackupName, _ reached: String) -> Void) throws {
         for listed in try timelines() {
-            var timeline: Timeline? = listed
-            var before: (name: BackupName, state: ReplayedState)?
-            for name in listed.bases {
-                let state = try ReplayedState(name.text, in: store, options)
-                if let before {
-                    let goal = state.machine.appliedIndex
-                    var reached: String?
-                    _ = try replay(before.state, &timeline, until: .index(goal)) { replayed in
-                        reached = replayed.description
-                        guard
-                            replayed.machine.appliedIndex > goal
-                                || replayed.machine.runningHash == state.machine.runningHash
-                        else {
-                            throw ArchiveError("\(name.text) differs from what the changes make of \(before.name.text)")
-                        }
-                    }
-                    report(before.name, reached ?? "\(before.state.description), and a gap follows")
-                }
-                before = (name, state)
-            }
-            guard let (name, state) = before else { continue }
-            _ = try replay(state, &timeline, until: .point(.newest)) { _ in }
-            try explainEnd(of: state, in: timeline, .newest)
-            report(name, state.description)
+            try restartingAfterExpiry(listed) { try verify($0, report) }
         }
+    }
+
+    private func verify(_ listed: Timeline, _ report: (BackupName, _ reached: String) -> Void) throws {
+        var timeline: Timeline? = listed
+        var before: (name: BackupName, state: ReplayedState)?
+        for name in listed.bases {
+            let state = try ReplayedState(name.text, in: store, options)
+            if let before {
+                let goal = state.machine.appliedIndex
+                var reached: String?
+                _ = try replay(before.state, &timeline, until: .index(goal)) { replayed in
+                    reached = replayed.description
+                    guard
+                        replayed.machine.appliedIndex > goal
+                            || replayed.machine.runningHash == state.machine.runningHash
+                    else {
+                        throw ArchiveError("\(name.text) differs from what the changes make of \(before.name.text)")
+                    }
+                }
+                report(before.name, reached ?? "\(before.state.description), and a gap follows")
+            }
+            before = (name, state)
+        }
+        guard let (name, state) = before else { return }
+        _ = try replay(state, &timeline, until: .point(.newest)) { _ in }
+        try explainEnd(of: state, in: timeline, .newest)
+        report(name, state.description)
     }
 }

@@ -59,6 +59,7 @@ final class ArchiveContext: Sendable {
     let store: any ObjectStore
     let node: Node
     let shared: SharedBackups
+    let clock: ArchiveClock
     let view: @Sendable () -> BackupView
     let statistics = Mutex(BackupStatistics())
     let progress = Mutex(Progress())
@@ -66,12 +67,13 @@ final class ArchiveContext: Sendable {
 
     init(
         _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
-        view: @escaping @Sendable () -> BackupView
+        clock: ArchiveClock = .system, view: @escaping @Sendable () -> BackupView
     ) {
         self.options = options
         self.store = store
         self.node = node
         self.shared = shared
+        self.clock = clock
         self.view = view
     }
 

@@ -3,6 +3,7 @@
 
 import MoonraftBase
 import MoonraftNode
+import MoonraftThreads
 import Synchronization
 
 /// This member's part in the archive of its cluster.

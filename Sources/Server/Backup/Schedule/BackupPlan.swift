@@ -3,17 +3,16 @@
 import CMoonraftSupport
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftSettings
 
 /// The settings of the archive.
 package struct BackupOptions: Equatable, Sendable {
-    package var intervalSeconds = NodeConfiguration().backup.interval.wholeSeconds
+    package var intervalSeconds: Int64 = 3600
     /// How many backups of the same data stay in the directory; at least 1.
-    package var keep = NodeConfiguration().backup.keep
+    package var keep = 24
     /// Every member makes backups, not only one.
     package var everyMember = false
     /// Zero: there are only base backups.
-    package var changeInterval = NodeConfiguration().backup.changeInterval
+    package var changeInterval = Duration.seconds(1)
     /// Zero: what `keep` and the interval give.
     package var retentionSeconds: Int64 = 0
     package var recipients: [AgeRecipient] = []

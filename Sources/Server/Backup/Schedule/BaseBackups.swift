@@ -22,6 +22,7 @@ final class BaseBackups {
     private var restedAt = Instant.distantPast
 
     private var node: Node { context.node }
+    private var clock: ArchiveClock { context.clock }
     private var options: BackupOptions { context.options }
 
     init(_ context: ArchiveContext) {
@@ -32,23 +33,23 @@ final class BaseBackups {
 
     /// Makes a backup if it is due. Returns the time of the next step.
     func step() -> Instant {
-        if Instant.now < retryAt { return retryAt }
+        if clock.now() < retryAt { return retryAt }
         do {
             let pause = try work()
             backoff.reset()
             context.statistics.withLock { $0.areBasesFailing = false }
-            return .now + .seconds(pause)
+            return clock.now() + .seconds(pause)
         } catch {
             context.statistics.withLock { $0.areBasesFailing = true }
             context.reportFailure(error)
-            retryAt = .now + backoff.next()
+            retryAt = clock.now() + backoff.next()
             return retryAt
         }
     }
 
     /// Returns the seconds until the next scan.
     private func work() throws -> Int64 {
-        let now = secondsSince1970()
+        let now = clock.wallTime().wholeSeconds
         let plan = try context.scan(on: workers, listsChanges: context.progress.withLock { $0.run != nil })
         if exchange(&place, with: plan.place) != plan.place { since = now }
         let newest = plan.newest(at: now)
@@ -68,7 +69,7 @@ final class BaseBackups {
             isAsked = try !makeRoom(for: 2 * databaseBytes, checked)
         }
         if left > 0, !isAsked { return min(left, Self.checkSeconds) }
-        if left == 0 || Instant.now >= restedAt { try make(at: now) }
+        if left == 0 || clock.now() >= restedAt { try make(at: now) }
         return 1
     }
 
@@ -77,7 +78,7 @@ final class BaseBackups {
     // MARK: One backup
 
     private func make(at time: Int64) throws {
-        let begun = Instant.now
+        let begun = clock.now()
         guard let plan = try context.scanForWriting(on: workers) else { return }
         let calls = ReplicaCalls(node: node)
         let backend = try calls.committedBackend()
@@ -93,8 +94,8 @@ final class BaseBackups {
         }
         // The buffers of the copy are not needed before the next backup.
         moonraft_return_free_memory()
-        let took = Instant.now - begun
-        restedAt = .now + took * Self.restFactor
+        let took = clock.now() - begun
+        restedAt = clock.now() + took * Self.restFactor
         context.statistics.withLock {
             $0.lastTime = time
             $0.restorableTime = max($0.restorableTime, time)
@@ -162,7 +163,7 @@ final class BaseBackups {
             try workers.run { [store = context.store] _ in (try? store.checkSpace(for: bytes)) != nil }
         }
         var removed: [BackupName] = []
-        for oldest in plan.dispensable(at: secondsSince1970()) {
+        for oldest in plan.dispensable(at: clock.wallTime().wholeSeconds) {
             if try hasRoom() { break }
             removed.append(oldest)
             try remove(removed, plan)

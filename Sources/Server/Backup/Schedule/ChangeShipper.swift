@@ -2,6 +2,7 @@ import MoonraftBase
 import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftThreads
 
 /// Archives the committed entries of the log. Confined to the thread `archive`.
 ///
@@ -40,6 +41,7 @@ final class ChangeShipper {
     private var small: [(name: ChangesName, frames: [UInt8])] = []
 
     private var node: Node { context.node }
+    private var clock: ArchiveClock { context.clock }
     private var applied: LogIndex { node.status.appliedIndex.load(ordering: .relaxed) }
 
     /// - Parameter wakeBases: called when the changes need a base backup, or room.
@@ -52,7 +54,7 @@ final class ChangeShipper {
 
     /// Archives what is new, if that is due and this member's turn. Returns the time of the next step.
     func step() -> Instant {
-        let now = Instant.now
+        let now = clock.now()
         let isMine = turn.isMine(context.view(), applied: applied, options: context.options, now: now)
         if !isMine {
             resign()
@@ -60,7 +62,7 @@ final class ChangeShipper {
             attempt(begunAt: now)
         }
         publish()
-        return due > now ? min(due, .now + Self.maxPause) : .now + Self.maxPause
+        return due > now ? min(due, clock.now() + Self.maxPause) : clock.now() + Self.maxPause
     }
 
     /// The last step, before the member stops.
@@ -98,7 +100,7 @@ final class ChangeShipper {
                 context.progress.withLock { $0.needsRoom = true }
                 wakeBases()
             }
-            due = .now + backoff.next()
+            due = clock.now() + backoff.next()
             // One failure loses nothing, and room may have been made by the next attempt.
             guard backoff.failures > 1 else { return }
             context.statistics.withLock { $0.areChangesFailing = true }
@@ -128,10 +130,10 @@ final class ChangeShipper {
         guard node.status.hasLeader, node.status.serving == .yes,
             let index = all.filter(\.isRestorable).map(\.index).max()
         else { return }
-        let now = Instant.now
+        let now = clock.now()
         restorable.note(index, applied: max(applied, node.status.commitIndex.load(ordering: .relaxed)), now: now)
         guard let time = restorable.caughtUpAt else { return }
-        let second = (timeSince1970() - (now - time)).wholeSeconds
+        let second = (clock.wallTime() - (now - time)).wholeSeconds
         context.statistics.withLock { $0.restorableTime = max($0.restorableTime, second) }
     }
 
@@ -153,7 +155,8 @@ final class ChangeShipper {
         let entries = log.entries.drop { $0.index <= end.index }
         guard let first = entries.first, let last = entries.last else { return }
         let name = ChangesName(
-            cluster: node.clusterID, time: log.times.newestSecond ?? secondsSince1970(), revision: log.revision,
+            cluster: node.clusterID, time: log.times.newestSecond ?? clock.wallTime().wholeSeconds,
+            revision: log.revision,
             history: end.history,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
             isEncrypted: !context.options.recipients.isEmpty)
@@ -182,14 +185,14 @@ final class ChangeShipper {
     /// - Returns: the end of that time, if `end` has not moved for this reason.
     private func passEntries(missingFrom log: AppliedLog) throws -> Instant? {
         let index = log.previousIndex
-        let since = missing.flatMap { $0.index == index ? $0.since : nil } ?? .now
+        let since = missing.flatMap { $0.index == index ? $0.since : nil } ?? clock.now()
         missing = (index, since)
         try merge()
         end = try findEnd()
         guard let end, end.index < index else { return nil }
         if end.hasChanges || context.progress.withLock({ $0.base?.history == end.history }) {
             let wait = ShippingTurn.standInTime(after: end.index, log, context.view(), options: context.options)
-            if Instant.now < since + wait { return since + wait }
+            if clock.now() < since + wait { return since + wait }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
                 + "longer has in memory; a base backup will follow the gap"

@@ -3,6 +3,7 @@ import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStorage
+import MoonraftThreads
 
 /// Calls that block until the replica responds, for the threads of the archive.
 struct ReplicaCalls {

@@ -1,6 +1,6 @@
 import MoonraftBase
-import MoonraftCallback
 import MoonraftRaftCore
+import MoonraftThreads
 import Synchronization
 
 /// The newest backup that a member knows.

@@ -2,7 +2,7 @@
 // The threads of the archive therefore leave these calls to other threads, and abandon one that makes no progress.
 
 import MoonraftBase
-import MoonraftNode
+import MoonraftThreads
 import Synchronization
 
 /// Runs work on the archive with a time limit.

@@ -5,8 +5,8 @@
 import Glibc
 import MoonraftDisk
 import MoonraftKVCodec
-import MoonraftNode
 import MoonraftStorage
+import MoonraftThreads
 import Synchronization
 
 /// Copies the backend without its free pages, within the limits of a ``LongRead``.

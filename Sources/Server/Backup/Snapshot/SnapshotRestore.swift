@@ -20,6 +20,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 
 /// One restore, with its settings.
 package struct SnapshotRestore {

@@ -1,6 +1,6 @@
 import FoundationEssentials
-import MoonraftNode
 import MoonraftText
+import MoonraftThreads
 import Synchronization
 
 /// What signs a request to AWS.

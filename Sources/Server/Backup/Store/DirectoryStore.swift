@@ -35,14 +35,24 @@ struct DirectoryStore: ObjectStore {
         // A backup may be a symbolic link, unlike the files of a data directory.
         let file = DiskFile(descriptor: moonraft_open(path, O_RDONLY, 0), path: path)
         guard file.descriptor >= 0 else {
-            if errno == ENOENT { throw ArchiveError(missing: path) }
+            if errno == ENOENT || errno == ESTALE { throw ArchiveError(missing: path) }
             throw DiskError(.open, path: path, .system(errno))
         }
         defer { try? disk.close(file) }
         var offset: UInt64 = 0
-        while case let bytes = try disk.read(file, at: offset, count: Self.readBytes), !bytes.isEmpty {
+        while case let bytes = try chunk(of: file, at: offset), !bytes.isEmpty {
             offset += UInt64(bytes.count)
             try consume(bytes)
+        }
+    }
+
+    private func chunk(of file: DiskFile, at offset: UInt64) throws -> [UInt8] {
+        do {
+            return try disk.read(file, at: offset, count: Self.readBytes)
+        } catch {
+            // With NFS, an open file does not survive its deletion by another machine.
+            if error.reason == .system(ESTALE) { throw ArchiveError(missing: file.path) }
+            throw error
         }
     }
 

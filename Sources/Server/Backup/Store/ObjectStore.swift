@@ -3,7 +3,7 @@ import MoonraftCryptography
 /// Why an archive cannot be read or written: one line for an operator.
 package struct ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
     package let description: String
-    /// The object does not exist. A member may have merged it into another one.
+    /// The object does not exist. A member may have merged it into another one, or it may have expired.
     var isMissingObject = false
 
     package init(_ description: String) { self.description = description }

@@ -1,5 +1,5 @@
-import Foundation
-import MoonraftWire
+import FoundationEssentials
+import MoonraftAdminWire
 
 /// One row of the table from which `moonctl doctor`, the console, `alerts.yml` and the index of the runbook come.
 ///

@@ -1,6 +1,5 @@
+import MoonraftAdminWire
 import MoonraftProgress
-import MoonraftSettings
-import MoonraftWire
 
 // The checks of members and of the connections between them.
 
@@ -321,7 +320,7 @@ extension Topic {
                     name: "settings-differ", severity: .warning,
                     advice: "Give all members the same value, and restart them one at a time.",
                     detector: .cluster { members in
-                        NodeConfiguration.clusterWideKeys.flatMap { key in
+                        clusterWideSettingKeys.flatMap { key in
                             members.differences(in: "The setting \(key)") { $0.settings[key] }
                         }
                     },

@@ -1,5 +1,5 @@
+import MoonraftAdminWire
 import MoonraftProgress
-import MoonraftWire
 
 // The checks of the disk, the database and the backups.
 

@@ -1,5 +1,5 @@
 import DequeModule
-import MoonraftWire
+import MoonraftAdminWire
 
 /// The main figures of a member over the last hours.
 struct FigureHistory {

@@ -1,5 +1,5 @@
-import Foundation
-import MoonraftWire
+import FoundationEssentials
+import MoonraftAdminWire
 
 /// The load of users, addresses, prefixes and plugins, and the slowest calls.
 ///

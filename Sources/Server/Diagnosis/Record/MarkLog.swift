@@ -1,6 +1,6 @@
 import DequeModule
+import MoonraftAdminWire
 import MoonraftReplica
-import MoonraftWire
 import Synchronization
 
 /// The events of a member that explain its charts. Any thread may use it.

@@ -1,7 +1,7 @@
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftRPC
-import MoonraftWire
 
 /// What a member sees of itself at one time.
 package struct MemberSample {

@@ -4,6 +4,7 @@
 import Glibc
 import MoonraftBase
 import MoonraftReplica
+import MoonraftThreads
 import Synchronization
 
 /// Turns log events into log lines and limits their number.

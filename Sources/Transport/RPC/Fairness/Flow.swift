@@ -34,28 +34,6 @@ package final class Client: @unchecked Sendable {
     }
 }
 
-/// A kind of requests that has its own queues.
-package final class RequestClass: Sendable {
-    /// What keeps a cluster alive. It has a weight instead of strict priority, because any client can send such requests.
-    package static let critical = RequestClass("critical", weight: 16)
-    package static let high = RequestClass("high", weight: 4)
-    package static let normal = RequestClass("normal", weight: 1)
-    package static let low = RequestClass("low", weight: 0.25)
-    /// Reading and writing sockets. So a client's queued requests do not keep its next, critical one from being read.
-    static let transfer = RequestClass("transfer", weight: 1)
-
-    /// The classes from which a plugin can choose.
-    package static let ofPlugins = [high, normal, low]
-
-    package let name: String
-    package let weight: Double
-
-    package init(_ name: String, weight: Double) {
-        self.name = name
-        self.weight = weight
-    }
-}
-
 /// The requests of one client in one class. They are served in order. Large requests are a flow of their own, so that small
 /// ones can pass them. The flows of a client on different event loops are equal, so the member's queues treat them as one.
 package struct Flow: Hashable, Sendable {

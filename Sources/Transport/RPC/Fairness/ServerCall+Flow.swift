@@ -3,6 +3,7 @@
 // Memory is divided by dynamic thresholds (Choudhury and Hahne, 1998): a client may hold a multiple of what is still free.
 // So a lone client can use most of a pool, and some of it always remains for clients that hold little.
 
+import MoonraftBase
 import NIOCore
 import Synchronization
 

@@ -1,5 +1,6 @@
 // Charges unauthenticated calls to the share of their connection.
 
+import MoonraftBase
 import NIOCore
 
 /// Identifies clients for the server. The services of an event loop provide it.

@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 import NIOHTTP1
 

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// Adapts a call to a client that does not use gRPC, such as one that sends JSON over HTTP/1.1.
 ///
 /// It passes the request messages to the call, and receives the response messages. Everything else is as for other

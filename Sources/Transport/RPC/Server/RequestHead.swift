@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 
 /// What the server needs from a request's header block: whether to reject the request, and how to read its messages.

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// Handles a unary call.
 ///
 /// It runs on the call's event loop when the whole request has arrived. The bytes are the message without gRPC's

@@ -1,5 +1,6 @@
 // The server's half of a call: messages and the status on their way to the connection.
 
+import MoonraftBase
 import MoonraftText
 
 extension ServerCall {

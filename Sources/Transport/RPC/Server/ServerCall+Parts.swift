@@ -1,5 +1,7 @@
 // A unary response that is produced while the client reads it.
 
+import MoonraftBase
+
 extension ServerCall {
     /// Whether the response can be sent in parts.
     package var takesParts: Bool { transport?.takesParts ?? true }

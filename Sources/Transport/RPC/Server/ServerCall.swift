@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 
 /// One call: one HTTP/2 stream of one connection.

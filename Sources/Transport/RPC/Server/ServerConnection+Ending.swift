@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 
 // How a connection ends: because of a time limit or a violation, by a drain, or with its socket.

@@ -1,5 +1,6 @@
 // The lifecycle of a stream: HEADERS begins a call, DATA feeds it, and the end of the stream releases it.
 
+import MoonraftBase
 import NIOCore
 
 extension ServerConnection {

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftText
 import NIOCore
 

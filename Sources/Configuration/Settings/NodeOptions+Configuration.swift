@@ -1,0 +1,189 @@
+// Converts the settings to the options of the node, the API and the RPC server. They are all in this file, so it is
+// easy to see that every setting is used.
+
+import MoonraftAPIOptions
+import MoonraftBackup
+import MoonraftBase
+import MoonraftCryptography
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftTOML
+import MoonraftText
+import NIOCore
+
+extension NodeOptions {
+    package init(_ settings: NodeConfiguration) {
+        self.init()
+        name = settings.member.name
+        dataDirectory = settings.member.dataDirectory
+        initialMembers = settings.cluster.initialMembers.map {
+            (name: $0.name, peerURLs: $0.peerURLs.map(\.description))
+        }
+        clientURLs = settings.clients.advertise.map(\.description)
+        ownPeerURLs = initialMembers.first { $0.name == name }?.peerURLs ?? []
+        replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
+        replica.maxLearners = settings.cluster.maxLearners
+        replica.bootstrapWait = settings.cluster.bootstrapWait
+        replica.wantedMembers = settings.cluster.wantedMembers
+        replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
+        replica.awaitsMigration = settings.cluster.awaitsMigration
+        // With managed membership, only a formation may found a cluster.
+        joinsExisting = settings.cluster.initialState == .existing || settings.cluster.isManaged
+        clusterToken = settings.cluster.initialToken
+        let heartbeat = max(.milliseconds(1), settings.raft.heartbeatInterval)
+        replica.electionTicks = Int(settings.raft.electionTimeout.wholeNanoseconds / heartbeat.wholeNanoseconds)
+        preVote = settings.raft.preVote
+
+        replica.tickInterval = heartbeat
+        replica.backendInterval = settings.storage.backendBatchInterval
+        replica.backendBatchRecords = settings.storage.backendBatchLimit
+        replica.requestTimeout = .seconds(5) + settings.raft.electionTimeout * 2
+        replica.compactionBatch = settings.compaction.batchLimit
+        replica.archivesEntries = !settings.backup.directory.isEmpty && settings.backup.changeInterval != .zero
+        replica.compactionPause = settings.compaction.sleepInterval
+        replica.snapshotCount = UInt64(settings.raft.snapshotCount)
+        replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
+        replica.maxPendingProposals = settings.limits.pendingProposals
+        memory = MemoryBudget(bytes: settings.limits.memoryBytes)
+        replica.backendBatchBytes = memory.backlog / 4
+        replica.maxPendingBytes = max(memory.maxBacklog, 4 * settings.limits.maxRequestBytes)
+        machine.maxResponseBytes = memory.builtResponse(settings.limits)
+        store.maxSortBytes = machine.maxResponseBytes
+        store.recentRecordBytes = min(store.recentRecordBytes, memory.events)
+        slowApplyTime = settings.log.slowApply.limit
+        switch settings.compaction.automatic {
+        case .off: replica.autoCompaction = .off
+        case .periodic(let period):
+            replica.autoCompaction = .periodic(period)
+        case .revision(let count): replica.autoCompaction = .revision(retention: Int64(count))
+        }
+
+        replica.quotaCompaction = QuotaCompaction(
+            percent: settings.compaction.quotaPercent, retention: Int64(settings.compaction.quotaRetention))
+
+        wal.segmentBytes = settings.storage.walSegmentBytes
+        backend.checksums = settings.storage.checksums
+        backend.compression = settings.storage.compression
+        backend.memoryBytes = memory.bytes
+        scrubInterval = settings.storage.corruptCheckTime == .zero ? nil : settings.storage.corruptCheckTime
+        replica.historyComparisonInterval = scrubInterval
+        backend.mapBytes = UInt64(settings.storage.mapBytes)
+        backend.readerTimeout = settings.storage.readerTimeout
+        store.rangeChunkKeys = settings.limits.rangeChunkKeys
+        machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
+        machine.leaseCheckpointIntervalMilliseconds = settings.lease.checkpointInterval.wholeMilliseconds
+        mailboxCapacity = settings.limits.replicaMailbox
+        slowDiskTime = settings.log.slowDisk.limit
+        // A request can also be slow before it reaches the replica, for example in a plugin. Describe its proposal
+        // then, too.
+        maxEntryBytes = settings.limits.maxRequestBytes + Requirement.maxBytes + 1024
+        tokenLifetime = .seconds(settings.auth.tokenSeconds)
+    }
+}
+
+extension NodeConfiguration.Cluster {
+    /// Nil without managed membership.
+    package var wantedMembers: WantedMembers? {
+        isManaged
+            ? WantedMembers(candidates.prefix(size).map(Self.entry), spares: candidates.dropFirst(size).map(Self.entry))
+            : nil
+    }
+
+    private static func entry(_ member: InitialMember) -> WantedMembers.Entry {
+        WantedMembers.Entry(name: member.name, peerURLs: member.peerURLs.map(\.description))
+    }
+}
+
+extension ArchiveLocation {
+    package init(_ settings: NodeConfiguration) {
+        self.init()
+        text = settings.backup.directory
+        s3Endpoint = settings.backup.s3Endpoint
+        s3Region = settings.backup.s3Region
+    }
+}
+
+extension BackupOptions {
+    package init(_ settings: NodeConfiguration) throws {
+        self.init()
+        do {
+            recipients = try settings.backup.recipients.map(AgeRecipient.init)
+        } catch {
+            throw ConfigurationError(message: "backup.recipients: \(error)")
+        }
+        changeInterval = settings.backup.changeInterval
+        retentionSeconds = settings.backup.retention.wholeSeconds
+        intervalSeconds = settings.backup.interval.wholeSeconds
+        keep = settings.backup.keep
+        everyMember = settings.backup.everyMember
+    }
+}
+
+extension MemoryBudget {
+    /// The largest value fits in any case.
+    fileprivate func builtResponse(_ limits: NodeConfiguration.Limits) -> Int {
+        max(builtResponse, 2 * limits.maxRequestBytes)
+    }
+}
+
+extension APIOptions {
+    package init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
+        self.init()
+        maxTxnSteps = settings.limits.maxTransactionSteps
+        prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
+        maxBuiltResponseBytes = memory.builtResponse(settings.limits)
+        maxProposalWindowBytes = memory.proposals
+        maxIndexBytes = memory.index
+        maxBacklogBytes = memory.backlog
+        maxWatcherBytes = memory.watchers / loops
+        maxLockWaiterBytes = memory.lockWaiters / loops
+        eventQueueBytes = memory.events
+        maxRequestBytes = settings.limits.maxRequestBytes
+        maxTxnOps = settings.limits.maxTransactionOperations
+        // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
+        minimumLeaseTTLSeconds = Int64((settings.raft.electionTimeout.inSeconds * 1.5).rounded(.up))
+        quotaBytes = settings.storage.quotaBytes.map { Int64($0) }
+        progressNotifyInterval = settings.watch.progressNotifyInterval
+        eventQueueLength = settings.limits.eventBusQueue
+        maxResponseBytes = settings.limits.maxResponseBytes
+        slowRequestTime = settings.log.slowRequest.limit
+        servesCallDurations = settings.metrics.level == .extensive
+        passwordCost = settings.auth.bcryptCost
+        allowsAnonymousStatusAndKeepAlive = settings.auth.allowsAnonymousStatusAndKeepAlive
+        passwordChangeEndsWatches = settings.auth.passwordChangeEndsWatches
+        asksForClientCertificates =
+            settings.clientTLS.asksForCertificates
+            && settings.clients.listeners.contains(where: \.isSecure)
+        http.hasGateway = settings.clients.hasGateway
+        http.hasConsole = settings.clients.hasConsole
+        http.origins = Set(settings.clients.origins)
+        http.hosts = Set(settings.clients.hosts)
+        leaderWait = TimeAmount(settings.raft.electionTimeout)
+    }
+}
+
+extension RPCServerConfiguration {
+    package init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
+        self.init(
+            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes,
+            streamBufferBytes: settings.watch.streamBufferBytes)
+        maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
+        weights.users = NodeConfiguration.Fairness.weights(settings.fairness.userWeights)
+        weights.roles = NodeConfiguration.Fairness.weights(settings.fairness.roleWeights)
+        maxCallBytesPerLoop = memory.calls / loops
+        maxBodyBytesPerLoop = memory.bodies / loops
+        maxPartialBytesPerLoop = max(memory.incompleteMessages / loops, 4 * maxHTTPBodyBytes)
+        maxMetadataBytesPerLoop = memory.metadata / loops
+        assuredMetadataBytesPerConnection = min(assuredMetadataBytesPerConnection, maxMetadataBytesPerLoop / 256)
+        maxBufferedBytesPerLoop = memory.unreadResponses / loops
+        overdraftBytes = 16 << 20
+        maxStreamsPerLoop = min(maxStreamsPerLoop, memory.streams / loops)
+    }
+}
+
+extension Duration {
+    /// A setting for a limit, in which 0 means none.
+    fileprivate var limit: Duration { self == .zero ? .never : self }
+}

@@ -1,0 +1,368 @@
+// Delivers events to `on_event` hooks, in revision order and at least once.
+//
+// The position of a feed advances after its plugin has accepted a batch and the plugin's sinks are flushed. Positions
+// are saved once a second, after the sinks are durable: files are synced, and other systems have received their lines.
+// So a crash can repeat events but not lose them. Every member runs its own feeds with its own sinks. If the binding asks
+// for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
+
+import DequeModule
+import Glibc
+import Logging
+import MoonraftBase
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftStateMachine
+import MoonraftThreads
+
+/// Delivers events to the plugins that want them. Confined to the plugin thread.
+final class EventDeliveries {
+    private let source: FeedSource
+    private let positions: FeedPositions
+    private let shared: SharedFeeds
+    private let node: Node
+    private var isLeader = false
+    private let logger: Logger
+    private var feeds: [ChangeFeed] = []
+    /// Events without a revision, oldest first. History does not contain them. When there are more than
+    /// ``maxClusterEvents``, the oldest are dropped.
+    private var clusterEvents: Deque<HookEvent> = []
+    /// The numbers of the first event in `clusterEvents` and of the next event to come, counted from the start of the
+    /// process.
+    private var firstClusterEvent: UInt64 = 0
+    private var nextClusterEvent: UInt64 = 0
+    private(set) var droppedEvents: UInt64 = 0
+    /// Positions of feeds that are not running, by the id of their binding.
+    private var parked: [String: Int64] = [:]
+    private var origins: FeedOrigins
+    private var isStored = false
+    private var isStoreBroken = false
+    private static let maxClusterEvents = 1_024
+    /// The maximum number of removed bindings whose positions are kept.
+    private static let maxRemoved = 64
+
+    /// - Parameter isFirstRun: whether the member has never run with this sink directory. Its data then comes from
+    ///   elsewhere, such as a backup, and feeds do not deliver it.
+    init(
+        node: Node, shared: SharedFeeds, sinkDirectory: String, isFirstRun: Bool, logger: Logger,
+        fatal: @escaping FatalHandler
+    ) {
+        origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
+        self.node = node
+        self.shared = shared
+        source = FeedSource(node: node, fatal: fatal)
+        positions = FeedPositions(directory: sinkDirectory, clusterID: node.clusterID)
+        self.logger = logger
+        do throws(SinkError) {
+            parked = try positions.read()
+        } catch {
+            logger.error(
+                "cannot read the positions of change feeds: they start again at the oldest revision",
+                metadata: ["error": "\(error.message)"])
+            isStoreBroken = true
+        }
+        // A member that starts without its database gets all of it back.
+        if let revision = node.trustedRevision { moveBack(to: revision + 1) }
+    }
+
+    /// A position ahead of the store may come from data that was removed, and the feed would miss the changes up to
+    /// there. If the member only has to catch up, the feed repeats some events, which does no harm.
+    private func moveBack(to next: Int64) {
+        for (id, saved) in parked where saved > next {
+            logger.warning(
+                "the position of a change feed is ahead of the store; it continues with the next change",
+                metadata: ["plugin": "\(id)", "position": "\(saved)", "revision": "\(next - 1)"])
+            parked[id] = next
+        }
+    }
+
+    /// Starts the feeds of a plugin set. A known feed continues at its position; a new one starts after `revision`, or
+    /// after its activation if it belongs to the set of `cluster`.
+    func begin(_ plugins: EventHooks, after revision: Int64, cluster: PluginState) {
+        let activated = origins.start(plugins.set.shared?.activation ?? 0, of: cluster)
+        source.skip(through: revision)
+        // Lines that other systems have not received may be lost with the old sinks.
+        for feed in feeds { parked[feed.statistics.id] = feed.durable }
+        let known = feeds
+        feeds = plugins.subscribers.map { subscriber in
+            let origin = plugins.set.own.contains { $0.id == subscriber.id } ? nil : activated[subscriber.id]
+            let start = parked.removeValue(forKey: subscriber.id) ?? (isStoreBroken ? 1 : (origin ?? revision) + 1)
+            let old = known.first { $0.statistics.id == subscriber.id }
+            return ChangeFeed(
+                index: subscriber.index,
+                statistics: old?.statistics
+                    ?? FeedStatistics(
+                        id: subscriber.id, isCritical: plugins.set.plugins[subscriber.index].manifest.isCritical),
+                position: FeedPosition(revision: start), durable: start,
+                remotes: plugins.deliveries(subscriber.index),
+                isShared: plugins.set.plugins[subscriber.index].match.leader ?? false,
+                clusterEvent: old?.clusterEvent ?? nextClusterEvent)
+        }
+        // A feed may have run only while this member was down. If it returns, it must not skip the changes since then.
+        for (id, origin) in activated where parked[id] == nil {
+            if !plugins.set.plugins.contains(where: { $0.id == id && $0.binding.mode != .off }) {
+                parked[id] = origin + 1
+            }
+        }
+        forgetOldFeeds(plugins)
+        isStoreBroken = false
+        isStored = false
+        // Save a new feed before its first event. Otherwise a crash would lose the events until then.
+        store(plugins)
+    }
+
+    /// Keeps the positions of bindings that are disabled, and of the last ones that were removed. A binding that moves
+    /// from a file to the cluster's set is briefly unbound, and must not lose the changes of that time.
+    private func forgetOldFeeds(_ plugins: EventHooks) {
+        let removed = parked.filter { id, _ in !plugins.set.plugins.contains { $0.id == id } }
+        for (id, _) in removed.sorted(by: { ($0.value, $0.key) > ($1.value, $1.key) }).dropFirst(Self.maxRemoved) {
+            parked[id] = nil
+        }
+    }
+
+    // MARK: - Events
+
+    func take(_ delivery: EventDelivery) {
+        for event in delivery.events {
+            if case .revision(let batch) = event {
+                source.take(batch)
+            } else if let clusterEvent = source.clusterEvent(event, number: nextClusterEvent) {
+                clusterEvents.append(clusterEvent)
+                nextClusterEvent += 1
+            }
+        }
+        if let gap = delivery.gap { source.skip(through: gap.upperBound) }
+        let surplus = max(0, clusterEvents.count - Self.maxClusterEvents)
+        clusterEvents.removeFirst(surplus)
+        firstClusterEvent += UInt64(surplus)
+        droppedEvents += UInt64(surplus + delivery.droppedEvents)
+    }
+
+    /// The time of the next delivery; `.distantFuture` if all feeds are up to date or wait for their sinks.
+    var due: Instant { feeds.lazy.filter { self.canDeliver($0) }.map(\.pace.retryAt).min() ?? .distantFuture }
+
+    private func canDeliver(_ feed: ChangeFeed) -> Bool {
+        hasMore(feed) && !feed.isHeldUp && (isLeader || !feed.isShared)
+    }
+
+    private func hasMore(_ feed: ChangeFeed) -> Bool {
+        feed.record != nil || feed.clusterEvent < nextClusterEvent || feed.position.revision <= source.published
+    }
+
+    /// Delivers at most one batch to each feed that is due, because requests may wait for audit records on this thread.
+    ///
+    /// - Returns: whether any feed was due.
+    func deliver(to plugins: EventHooks) -> Bool {
+        let now = Instant.now
+        follow()
+        let due = feeds.indices.filter { feeds[$0].pace.retryAt <= now && canDeliver(feeds[$0]) }
+        if due.isEmpty { return false }
+        for i in due {
+            deliver(to: plugins, &feeds[i])
+            // After a failed reload, a sink may open later than its feed has begun.
+            for remote in plugins.deliveries(feeds[i].index) where !feeds[i].remotes.contains(where: { $0 === remote })
+            {
+                feeds[i].remotes.append(remote)
+            }
+            note(&feeds[i], now)
+        }
+        source.forget(before: feeds.map(\.position.revision).min() ?? .max)
+        let wanted = max(firstClusterEvent, feeds.map(\.clusterEvent).min() ?? nextClusterEvent)
+        clusterEvents.removeFirst(Int(wanted - firstClusterEvent))
+        firstClusterEvent = wanted
+        return true
+    }
+
+    /// Advances leader-only feeds to the leader's positions, and detects when this member becomes the leader.
+    private func follow() {
+        let leader = MemberID(node.status.leader.load(ordering: .relaxed))
+        let wasLeader = isLeader
+        isLeader = leader == node.memberID
+        if isLeader || !feeds.contains(where: \.isShared) { return }
+        if wasLeader {
+            // Old lines must not arrive after those of the next leader.
+            for i in feeds.indices where feeds[i].isShared {
+                feeds[i].remotes.forEach { $0.clear() }
+                feeds[i].rewind()
+            }
+        }
+        let reached = shared.positions(of: leader, term: node.status.term.load(ordering: .relaxed))
+        for i in feeds.indices where feeds[i].isShared {
+            feeds[i].clusterEvent = nextClusterEvent
+            guard let revision = reached[feeds[i].statistics.id], revision != feeds[i].position.revision else {
+                continue
+            }
+            feeds[i].durable = revision
+            feeds[i].rewind()
+            isStored = false
+        }
+    }
+
+    private func deliver(to plugins: EventHooks, _ feed: inout ChangeFeed) {
+        if let record = feed.record {
+            let outcome = plugins.deliver([record], to: feed.index)
+            switch next(&feed, outcome, 1, isRecord: true) {
+            case .again: return
+            case .goOn: break
+            case .skip: log(feed, "a plugin rejected the notice about missing events", record)
+            }
+            feed.record = nil
+            return
+        }
+        feed.clusterEvent = max(feed.clusterEvent, firstClusterEvent)
+        if feed.clusterEvent < nextClusterEvent {
+            let start = Int(feed.clusterEvent - firstClusterEvent)
+            let batch = Array(clusterEvents[start..<min(clusterEvents.count, start + feed.pace.events)])
+            switch next(&feed, plugins.deliver(batch, to: feed.index), batch.count) {
+            case .again: return
+            case .goOn: feed.clusterEvent += UInt64(batch.count)
+            case .skip:
+                log(feed, "skipped an event because the plugin's hook fails on it", batch[0])
+                feed.statistics.skipped += 1
+                feed.clusterEvent += 1
+            }
+            return
+        }
+        let batch = source.read(from: feed.position, limit: feed.pace.events) { plugins.wants($0, feed.index) }
+        if let gap = batch.gap {
+            let record = source.gap(gap, batch.isGapDamaged ? "damaged" : "compacted")
+            if batch.isGapDamaged {
+                log(feed, "skipped events because a record is damaged", record)
+            } else {
+                log(feed, "events were compacted before a plugin received them", record)
+            }
+            feed.statistics.gaps += 1
+            feed.record = record
+        } else if !batch.events.isEmpty {
+            switch next(&feed, plugins.deliver(batch.events, to: feed.index), batch.events.count) {
+            case .again: return
+            case .goOn: break
+            case .skip:
+                let event = batch.events[0]
+                let record = source.gap(event.revision...event.revision, sub: event.sub, "skipped")
+                log(feed, "skipped an event because the plugin's hook fails on it", event)
+                feed.statistics.skipped += 1
+                feed.record = record
+            }
+        } else if batch.next == feed.position {
+            feed.pace.pause(now: Instant.now)
+        }
+        feed.position = batch.next
+    }
+
+    private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
+        -> FeedPacer.Step
+    {
+        let step = feed.pace.next(after: outcome, of: count, isRecord: isRecord, now: Instant.now)
+        if step == .again { feed.statistics.retries += 1 }
+        return step
+    }
+
+    private func log(_ feed: ChangeFeed, _ message: String, _ event: HookEvent) {
+        var metadata: Logger.Metadata = ["plugin": "\(feed.statistics.id)", "event": "\(event.type) \(event.id)"]
+        for (name, value) in event.fields {
+            if let number = value.integer { metadata[name] = "\(number)" }
+        }
+        if let problem = feed.pace.problem ?? feed.statistics.problem { metadata["error"] = "\(problem)" }
+        logger.error("\(message)", metadata: metadata)
+    }
+
+    // MARK: - Statistics
+
+    private func note(_ feed: inout ChangeFeed, _ now: Instant) {
+        if feed.isShared && !isLeader {
+            feed.statistics.behind = 0
+            feed.statistics.secondsBehind = 0
+            feed.statistics.problem = nil
+            feed.behindSince = nil
+            return
+        }
+        let problem = feed.remotes.lazy.compactMap { remote in remote.state.problem.map { "\(remote.name): \($0)" } }
+            .first
+        // While a receiver is unreachable, its backlog counts as not delivered.
+        let reached = problem == nil ? feed.position.revision : feed.durable
+        feed.statistics.behind = max(0, source.published - reached + 1)
+        if hasMore(feed) || feed.statistics.behind > 0 {
+            if feed.behindSince == nil { feed.behindSince = now }
+        } else {
+            feed.behindSince = nil
+        }
+        feed.statistics.secondsBehind = feed.behindSince.map { (now - $0).inSeconds } ?? 0
+        feed.statistics.problem = feed.pace.problem ?? problem
+        if feed.pace.isStopped != feed.isStopLogged {
+            feed.isStopLogged = feed.pace.isStopped
+            let state =
+                feed.isStopLogged ? "change feed stopped: its hook fails on every event" : "change feed continues"
+            logger.log(
+                level: feed.isStopLogged ? .error : .info, "\(state)",
+                metadata: ["plugin": "\(feed.statistics.id)", "revision": "\(feed.position.revision)"])
+        }
+    }
+
+    /// Statistics as of now.
+    func statistics() -> [FeedStatistics] {
+        let now = Instant.now
+        for i in feeds.indices { note(&feeds[i], now) }
+        return feeds.map(\.statistics)
+    }
+
+    // MARK: - Positions
+
+    /// Gives other systems time to receive the backlog, so a restart repeats nothing.
+    ///
+    /// - Parameter progress: called repeatedly, so the watchdog does not treat this wait as a stall.
+    func finish(_ plugins: EventHooks, before deadline: Instant, progress: () -> Void) {
+        store(plugins)
+        func isWaiting(_ feed: ChangeFeed) -> Bool {
+            feed.unfinished != feed.durable && feed.remotes.allSatisfy { $0.state.problem == nil }
+        }
+        while feeds.contains(where: isWaiting), Instant.now < deadline {
+            usleep(5_000)
+            progress()
+            store(plugins)
+        }
+    }
+
+    /// Saves the positions of the feeds. Call this about once a second and before the sinks are closed.
+    func store(_ plugins: EventHooks) {
+        for i in feeds.indices where feeds[i].unfinished != feeds[i].durable {
+            if let problem = plugins.makeDurable(feeds[i].index) {
+                // Data that was flushed since the last save may be lost, so deliver those events again.
+                logger.error(
+                    "change feed restarts from its last saved position",
+                    metadata: ["plugin": "\(feeds[i].statistics.id)", "error": "\(problem)"])
+                feeds[i].rewind()
+                continue
+            }
+            if let underway = feeds[i].underway, underway.ticket.isSettled {
+                feeds[i].durable = underway.revision
+                feeds[i].underway = nil
+                isStored = false
+            }
+            guard feeds[i].underway == nil else { continue }
+            let ticket = SinkTicket(feeds[i].remotes)
+            if ticket.isSettled {
+                feeds[i].durable = feeds[i].unfinished
+                isStored = false
+            } else {
+                feeds[i].underway = (feeds[i].unfinished, ticket)
+            }
+        }
+        if isLeader {
+            let delivered = feeds.filter(\.isShared).map { (id: $0.statistics.id, revision: $0.durable) }
+            shared.share(delivered, term: node.status.term.load(ordering: .relaxed))
+        }
+        if isStored || (feeds.isEmpty && parked.isEmpty) { return }
+        let rows = feeds.map { (id: $0.statistics.id, revision: $0.durable) } + parked.map { (id: $0, revision: $1) }
+        do throws(SinkError) {
+            try positions.write(rows.sorted { $0.id < $1.id })
+            isStored = true
+            isStoreBroken = false
+        } catch {
+            if !isStoreBroken {
+                logger.error("cannot save the positions of change feeds", metadata: ["error": "\(error.message)"])
+            }
+            isStoreBroken = true
+        }
+    }
+}

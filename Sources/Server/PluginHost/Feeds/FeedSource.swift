@@ -1,0 +1,181 @@
+// Provides the events for `on_event` hooks: from the event bus, or from the store's history if a feed is behind.
+
+import DequeModule
+import MoonraftBase
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftThreads
+
+/// The position of a feed.
+struct FeedPosition: Equatable {
+    /// The first revision that the feed has not received completely.
+    var revision: Int64
+    /// How many events of that revision the feed has received.
+    var taken = 0
+}
+
+/// Events in order, and the position after them.
+struct FeedBatch {
+    var events: [HookEvent] = []
+    var next: FeedPosition
+    /// Revisions that have been compacted or are damaged. If this is set, `events` is empty.
+    var gap: ClosedRange<Int64>?
+    var isGapDamaged = false
+    fileprivate var bytes = 0
+}
+
+/// Key changes for all feeds of a node. Confined to the plugin thread.
+///
+/// It keeps at most ``maxRecentBytes`` in memory. Older batches are dropped and read from history instead.
+final class FeedSource {
+    private let node: Node
+    private let fatal: FatalHandler
+    private let source: String
+    private var reader: LMDBRecordReader?
+    /// Consecutive batches from the bus, up to revision `published`.
+    private var recent: Deque<EventBatch> = []
+    private var recentBytes = 0
+    /// All revisions up to this one have been applied and published.
+    private(set) var published: Int64 = 0
+
+    private static let maxRecent = 4_096
+    private static let maxRecentBytes = 16 << 20
+    /// Limits for one read from history. They include events that no hook wants.
+    private static let maxHistoryEvents = 1_000
+    private static let maxHistoryBytes = 1 << 20
+
+    init(node: Node, fatal: @escaping FatalHandler) {
+        self.node = node
+        self.fatal = fatal
+        source = "\(node.clusterID.hexadecimal)/\(node.memberID)"
+    }
+
+    func take(_ batch: EventBatch) {
+        recent.append(batch)
+        recentBytes += batch.bytes.count
+        published = max(published, batch.revision)
+        while recent.count > Self.maxRecent || recentBytes > Self.maxRecentBytes {
+            recentBytes -= recent.removeFirst().bytes.count
+        }
+    }
+
+    /// Skips revisions that the bus does not deliver. Only history contains them.
+    func skip(through revision: Int64) {
+        recent.removeAll()
+        recentBytes = 0
+        published = max(published, revision)
+    }
+
+    /// Drops batches that every feed has received.
+    func forget(before revision: Int64) {
+        let taken = recent.prefix { $0.revision < revision }
+        if taken.isEmpty { return }
+        recentBytes -= taken.reduce(0) { $0 + $1.bytes.count }
+        recent.removeFirst(taken.count)
+    }
+
+    /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/maxBytes``. The batch can be empty
+    /// although more events follow, because one call reads only a part of the history.
+    func read(
+        from position: FeedPosition, through last: Int64 = .max, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
+    ) -> FeedBatch {
+        var batch = FeedBatch(next: position)
+        if position.revision > published { return batch }
+        if let first = recent.first, first.revision <= position.revision {
+            for changes in recent.drop(while: { $0.revision < position.revision }) {
+                guard add(changes, to: &batch, limit, wants) else { break }
+            }
+            return batch
+        }
+        if reader == nil { reader = try? node.makeReader() }
+        guard let reader else { fatal("cannot open a database reader for plugin events") }
+        do throws(MVCCError) {
+            var isWhole = true
+            let next = try node.store.history(
+                from: position.revision, through: min(published, last), maxEvents: Self.maxHistoryEvents,
+                maxBytes: Self.maxHistoryBytes, reader: reader
+            ) { if isWhole { isWhole = add($0, to: &batch, limit, wants) } }
+            if isWhole { batch.next = FeedPosition(revision: max(next, position.revision)) }
+        } catch .corruptRecord(let damaged) {
+            // Any other member gets the record back with its repair.
+            guard node.status.isSoleVoter.load(ordering: .relaxed) else { return FeedBatch(next: position) }
+            // A read looks one record ahead, so it cannot deliver the revision directly before the damage either.
+            if damaged.main - 2 >= position.revision, damaged.main - 2 < last {
+                return read(from: position, through: damaged.main - 2, limit: limit, wants: wants)
+            }
+            let end = min(max(position.revision, damaged.main), position.revision + 1, published)
+            batch = FeedBatch(next: FeedPosition(revision: end + 1))
+            batch.gap = position.revision...end
+            batch.isGapDamaged = true
+        } catch {
+            guard case .compacted(let compactRevision) = error else { fatal("history: \(error)") }
+            // A snapshot from another member was installed during the read. The next read will see its data.
+            if compactRevision <= position.revision { return FeedBatch(next: position) }
+            batch = FeedBatch(next: FeedPosition(revision: compactRevision))
+            batch.gap = position.revision...compactRevision - 1
+        }
+        return batch
+    }
+
+    /// Adds the remaining events of one revision. Returns false if the batch is full before the revision ends.
+    private func add(
+        _ changes: EventBatch, to batch: inout FeedBatch, _ limit: Int, _ wants: (UnsafeRawBufferPointer) -> Bool
+    ) -> Bool {
+        let first = changes.revision == batch.next.revision ? batch.next.taken : 0
+        for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, wants) {
+            let event = changes.events[sub]
+            // A large event does not join others. It gets a batch of its own.
+            let isTooLarge = !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.maxBytes
+            if batch.events.count >= limit || batch.bytes >= FeedPacer.maxBytes || isTooLarge {
+                batch.next = FeedPosition(revision: changes.revision, taken: sub)
+                return false
+            }
+            batch.bytes += event.record.count
+            batch.events.append(hookEvent(changes, sub))
+        }
+        batch.next = FeedPosition(revision: changes.revision + 1)
+        return true
+    }
+
+    private func hookEvent(_ changes: EventBatch, _ sub: Int) -> HookEvent {
+        let event = changes.events[sub]
+        var hook = HookEvent(
+            type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
+            sub: Int64(sub), time: timeSince1970().inSeconds, source: source)
+        hook.author = changes.author(of: sub)
+        hook.reason = (hook.author == nil ? changes.reason : .plugin).pluginName
+        changes.with(event.record) { record in
+            guard let view = try? KeyValueView(record) else { fatal("event \(hook.id) cannot be decoded") }
+            hook.keyValue = PluginKeyValue(
+                key: view.key.array, value: view.value.array, createRevision: view.createRevision,
+                modRevision: view.modRevision, version: view.version, lease: view.lease)
+        }
+        return hook
+    }
+
+    /// A notice about events that a feed will not get, because they were compacted or damaged, or its hook fails on them.
+    ///
+    /// - Parameter sub: the position of a single event in its revision; nil for whole revisions.
+    func gap(_ revisions: ClosedRange<Int64>, sub: Int64? = nil, _ reason: String) -> HookEvent {
+        // Receivers drop ids that they know, and they may have some of these events, or a shorter gap.
+        let from = revisions.lowerBound
+        let id = sub.map { "\(from).\($0).gap" } ?? "\(from).gap-\(revisions.upperBound)"
+        var gap = HookEvent(
+            type: "gap", id: id, revision: from, sub: sub ?? 0,
+            time: timeSince1970().inSeconds, source: source)
+        gap.fields = [
+            ("from", .integer(revisions.lowerBound)), ("to", .integer(revisions.upperBound)), ("reason", .text(reason)),
+        ]
+        return gap
+    }
+
+    /// Converts an event without a revision. Returns nil for key changes.
+    func clusterEvent(_ event: NodeEvent, number: UInt64) -> HookEvent? {
+        var hook = HookEvent(
+            type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
+            time: timeSince1970().inSeconds, source: source)
+        return hook.describe(event) ? hook : nil
+    }
+}

@@ -1,0 +1,118 @@
+import MoonraftNode
+import Testing
+
+@testable import MoonraftBackup
+
+/// A cluster that has lost writes begins another history, and leaves the old one alone.
+struct ArchiveHistoryTests {
+    private let member: ArchivingMember
+    private let oldHistory: UInt32
+
+    private var store: MemoryStore { member.store }
+
+    /// The copy of the disk and the first base backup have no keys.
+    init() throws {
+        member = try ArchivingMember()
+        try member.copyDisk()
+        try member.ship()
+        try member.backUp()
+        oldHistory = try #require(member.store.bases.first).history
+    }
+
+    private func passTheOldRevisionAndIndex() throws {
+        for _ in 0..<5 { try member.put("other") }
+    }
+
+    @Test func aClusterOnAnOldCopyOfItsDiskBeginsAnotherHistory() throws {
+        try member.archive("first")
+        try member.restartOnCopy()
+        try member.archive("second")
+        try member.backUpIfDue()
+        #expect(store.failure().hasSuffix("choose one with --history"))
+        let keys = try store.histories().map { try store.keys(history: $0) }
+        #expect(keys == [["first": "1"], ["second": "1"]])
+    }
+
+    @Test func aClusterOnAnOldCopyOfItsDiskKeepsItsNewerBackups() throws {
+        try member.archive("precious")
+        try member.backUp(times: 2)
+        let newer = store.bases
+        try member.restartOnCopy()
+        try member.backUp(times: 3)
+        #expect(store.bases.dropLast(2) == newer && member.foreignBackupCounts == [2])
+    }
+
+    @Test func aClusterThatLostItsDataKeepsItsOldBackups() throws {
+        try member.archive("precious")
+        try member.backUp(times: 2)
+        let old = store.bases
+        try member.restartOnEmptyDisk()
+        try passTheOldRevisionAndIndex()
+        try member.backUp(times: 3)
+        #expect(store.bases.dropLast(2) == old && member.foreignBackupCounts == [2])
+    }
+
+    @Test func aRestoreNoticesANewHistoryWithoutABaseBackup() throws {
+        try member.archive("old")
+        try member.restartOnEmptyDisk()
+        try member.archive("new")
+        #expect(try store.reader().timelines().map(\.endsWithoutBase) == [false, true])
+        #expect(store.failure().hasSuffix("choose one with --history"))
+        #expect(try store.keys(history: oldHistory) == ["old": "1"])
+    }
+
+    /// Base backups were once retried before the changes, and compared only revisions.
+    @Test func aBaseBackupAfterARollbackAndAnOutageDeletesNothingOfTheOldHistory() throws {
+        try member.archive("precious")
+        store.outage = "unreachable"
+        try member.restartOnCopy()
+        try passTheOldRevisionAndIndex()
+        try member.ship()
+        try member.backUp()
+        store.outage = nil
+        try member.backUp(times: 3)
+        #expect(try member.statistics.successes == 3)
+        #expect(try store.keys(history: oldHistory) == ["precious": "1"])
+    }
+
+    /// Only the last archived change was once compared, so the old history was continued, and its backups expired.
+    @Test(arguments: [false, true])
+    func aRollbackOfWritesThatOnlyABaseBackupHasBeginsAnotherHistory(shipsChanges: Bool) throws {
+        try member.put("precious")
+        try member.backUp()
+        try member.restartOnCopy()
+        try passTheOldRevisionAndIndex()
+        try member.restart()
+        if shipsChanges { try member.ship() }
+        try member.backUp(times: 3)
+        #expect(try store.keys(history: oldHistory) == ["precious": "1"] && member.foreignBackupCounts == [2])
+    }
+
+    /// One upload once hid the rollback. Later, the merged changes of the new history replaced those of the old one.
+    @Test func anArchiveThatIsMountedLateAfterARollbackKeepsTheOldHistory() throws {
+        let revision = try member.archive("precious")
+        let volume = exchange(&store.objects, with: [:])
+        try member.restartOnCopy()
+        try member.backUp()
+        for _ in 0..<5 { try member.archive("other") }
+        #expect(try store.histories() == [oldHistory], "the empty mount point does not show the rollback")
+
+        store.objects = volume
+        try member.archive("other")
+        try member.backUpIfDue()
+        member.stop()
+        #expect(try store.keys(at: .revision(revision), history: oldHistory) == ["precious": "1"])
+        #expect(try store.histories().count == 2)
+    }
+
+    @Test func aForcedMemberBeginsAHistoryThatCanBeRestored() throws {
+        try member.archive("before")
+        try member.restart { _ in _ = try ForceNewCluster.run(member.nodeOptions) }
+        try member.ship()
+        try member.backUpIfDue()
+        try member.archive("after")
+        let keys = try store.histories().map { try store.keys(history: $0) }
+        #expect(keys == [["before": "1"], ["before": "1", "after": "1"]])
+        #expect(try store.verifyAll().count == 2)
+    }
+}
