@@ -1,4 +1,3 @@
-import MoonraftNode
 import Testing
 
 @testable import MoonraftBackup
@@ -103,16 +102,5 @@ struct ArchiveHistoryTests {
         member.stop()
         #expect(try store.keys(at: .revision(revision), history: oldHistory) == ["precious": "1"])
         #expect(try store.histories().count == 2)
-    }
-
-    @Test func aForcedMemberBeginsAHistoryThatCanBeRestored() throws {
-        try member.archive("before")
-        try member.restart { _ in _ = try ForceNewCluster.run(member.nodeOptions) }
-        try member.ship()
-        try member.backUpIfDue()
-        try member.archive("after")
-        let keys = try store.histories().map { try store.keys(history: $0) }
-        #expect(keys == [["before": "1"], ["before": "1", "after": "1"]])
-        #expect(try store.verifyAll().count == 2)
     }
 }

@@ -59,7 +59,7 @@ final class ArchivingMember {
         nodeOptions.initialMembers = [("default", ["http://default"])]
         nodeOptions.ownPeerURLs = ["http://default"]
         nodeOptions.backend.mapBytes = 64 << 20
-        nodeOptions.wal.segmentBytes = 256 << 10
+        nodeOptions.wal.segmentBytes = 4 << 20
         nodeOptions.memory = MemoryBudget(bytes: 64 << 20)
         nodeOptions.maxEntryBytes = 2 << 20
         nodeOptions.replica.tickInterval = .milliseconds(10)

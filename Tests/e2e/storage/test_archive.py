@@ -296,7 +296,6 @@ def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
         assert windows(directory) == [(1, revision)] and "has a gap" not in first.log_text()
 
 
-@pytest.mark.long
 def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
     directory = tmp_path / "archive"
     with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
