@@ -66,7 +66,6 @@ def begin_range(connection, prefix, headers=()):
     return stream
 
 
-@pytest.mark.long
 def test_a_list_of_150_mib_needs_little_memory(member):
     with member.client() as client:
         fill(client, b"/", 300, MiB // 2)

@@ -209,7 +209,7 @@ def test_authentication_is_switched_off_and_on_again(ctl):
 # moonctl in comparison with etcdctl
 
 
-@pytest.mark.parametrize("form", ["simple", "json", *(pytest.param(f, marks=pytest.mark.long) for f in ("fields", "protobuf"))])
+@pytest.mark.parametrize("form", ["simple", "json", "fields", "protobuf"])
 def test_users_and_roles_in_every_format(alike, form):
     """In the order of a life: create, grant, look, revoke, delete."""
     user, role = "u-" + form, "r-" + form

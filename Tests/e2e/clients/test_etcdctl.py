@@ -357,6 +357,13 @@ def test_watch(start, pair, alike, form):
     assert future.finish(signal.SIGINT)[1] == ""
 
 
+def test_a_watch_as_a_table_ends_at_its_first_event(pair, alike):
+    """etcdctl has no table for events."""
+    alike("put", "table", "value")
+    code, _, errors = alike("watch", "table", "--rev", pair.moonraft.client.revision(), "-w", "table")
+    assert code != 0 and "table not supported as output format" in errors
+
+
 def test_a_watch_from_the_past_runs_a_command_for_each_event(start, pair, alike):
     alike("put", "e", "value")
     watching = start("watch", "e", "--rev", pair.moonraft.client.revision(), "--", "sh", "-c", "env | grep ETCD_WATCH_ | sort")

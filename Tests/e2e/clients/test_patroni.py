@@ -16,6 +16,8 @@ from cluster import Cluster
 from harness import eventually
 from postgres import Node
 
+pytestmark = pytest.mark.timeout(400)
+
 NUMBERS = itertools.count(1)
 
 
@@ -36,9 +38,9 @@ def nodes(store, tmp_path_factory):
     made = [Node(directory, name, [member.address for member in store.list()], user) for name in ("pg0", "pg1")]
     try:
         made[0].start()
-        until(made, lambda: primary(made), 40)
+        until(made, lambda: primary(made))
         made[1].start()
-        until(made, lambda: len(replicas(made)) == 1, 40)
+        until(made, lambda: len(replicas(made)) == 1)
         made[0].sql("CREATE TABLE t (number integer)")
         yield made
     finally:
@@ -46,10 +48,10 @@ def nodes(store, tmp_path_factory):
             node.kill()
 
 
-def until(nodes, condition, seconds):
+def until(nodes, condition, seconds=120):
     """Waits for a condition, and shows what Patroni said if it does not come true."""
     try:
-        return eventually(condition, seconds)
+        return eventually(condition, seconds, 0.25)
     except AssertionError:
         raise AssertionError("\n\n".join("%s: %s\n%s" % (n.name, n.role, n.tail()) for n in nodes if n.process))
 
@@ -65,8 +67,8 @@ def replicas(nodes):
 def write_and_replicate(nodes):
     """Inserts a row on the primary, and waits until both nodes have it, with all the earlier ones."""
     number = next(NUMBERS)
-    primary(nodes).sql("INSERT INTO t VALUES (%d)" % number)
-    until(nodes, lambda: all(rows(node) == number for node in nodes), 20)
+    until(nodes, lambda: primary(nodes)).sql("INSERT INTO t VALUES (%d)" % number)
+    until(nodes, lambda: all(rows(node) == number for node in nodes))
 
 
 def rows(node):
@@ -84,19 +86,21 @@ def test_switchover(nodes):
     old, new = primary(nodes), replicas(nodes)[0]
     answer = old.api("/switchover", {"leader": old.name, "candidate": new.name})
     assert "Successfully switched over" in answer, answer
-    until(nodes, lambda: primary(nodes) is new and replicas(nodes) == [old], 30)
+    until(nodes, lambda: primary(nodes) is new and replicas(nodes) == [old])
     write_and_replicate(nodes)
 
 
 def test_the_store_loses_its_leader(store, nodes):
     """PostgreSQL notices nothing."""
     before, lost = primary(nodes), store.wait_leader()
+    # A demotion restarts PostgreSQL, so even a short one changes the time of its start.
+    state = "SELECT pg_postmaster_start_time(), pg_is_in_recovery()"
+    [(started, _)] = before.sql(state)
     lost.kill()
-    # Longer than Patroni's retries.
-    end = time.monotonic() + 11
-    while time.monotonic() < end:
-        assert primary(nodes) is before, before.tail()
-        time.sleep(0.2)
+    # Both nodes reach the store at a time when Patroni's retries would have run out.
+    end = time.time() + 11
+    until(nodes, lambda: all((node.api("/patroni") or {}).get("dcs_last_seen", 0) > end for node in nodes))
+    assert before.sql(state) == [(started, False)] and primary(nodes) is before, before.tail()
     lost.spawn()
     write_and_replicate(nodes)
 
@@ -110,7 +114,7 @@ def test_failover(nodes):
     old.kill()
     until(nodes, lambda: primary(nodes) is new, 45)
     old.start()
-    until(nodes, lambda: replicas(nodes) == [old], 40)
+    until(nodes, lambda: replicas(nodes) == [old])
     write_and_replicate(nodes)
 
 

@@ -115,7 +115,6 @@ def test_without_a_quorum_members_wait_and_their_advice_brings_the_data_back(pod
     assert pods.settle(3) == ids, "the setting works once"
 
 
-@pytest.mark.long
 def test_members_that_are_stopped_before_the_size_shrinks_keep_the_quorum_until_they_are_removed(pods):
     wait = 'stop-wait = "2m"'
     pods.form(3, wait)

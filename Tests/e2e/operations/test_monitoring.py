@@ -5,16 +5,17 @@ member, runs full and is cleaned up."""
 import os
 import threading
 import time
+from contextlib import suppress
 
 import grpc
 import pytest
 
 from clusters import hand_over
 from harness import IS_ETCD, Server, eventually
-from monitoring import WINDOW, Prometheus, program
+from monitoring import PATIENCE, WINDOW, Prometheus, program
 
 pytestmark = [pytest.mark.skipif(program() is None, reason="no Prometheus: scripts/install-deps.sh --test brings one"),
-              pytest.mark.timeout(120)]
+              pytest.mark.timeout(300)]
 
 #: They measure the machine, which may be busy with other tests.
 SPEED = {"MoonraftRequestsSlow", "MoonraftPeersSlow", "MoonraftLogDiskSlow", "MoonraftDatabaseDiskSlow",
@@ -77,8 +78,8 @@ class Load:
         while not self.stopped.wait(0.1):
             for member in self.members:
                 try:
-                    member.client.put(b"load", b"x" * 100, timeout=2)
-                    member.client.get(b"load", timeout=2)
+                    member.client.put(b"load", b"x" * 100)
+                    member.client.get(b"load")
                 except grpc.RpcError:
                     pass
 
@@ -89,41 +90,51 @@ def prometheus(cluster, tmp_path):
         yield running
 
 
+def await_healthy_panels(prometheus):
+    """Waits for a whole window of scrapes, and then until all panels are right together."""
+    eventually(lambda: prometheus.value("count(sum_over_time(up[1h]) >= %d)" % (WINDOW + 2)) == 3, PATIENCE, 0.5)
+    wrong = dict.fromkeys(PANELS)
+
+    def are_right():
+        nonlocal wrong
+        values = {panel: prometheus.value(expression) for panel, (expression, _) in PANELS.items()}
+        wrong = {panel: value for panel, value in values.items() if value is None or not PANELS[panel][1](value)}
+        return not wrong
+    with suppress(AssertionError):
+        eventually(are_right, PATIENCE, 0.5)
+    assert not wrong
+
+
 def test_a_cluster_is_healthy_changes_its_leader_and_loses_a_member(cluster, whole, prometheus):
     leader = cluster.wait_leader()
     followers = cluster.followers()
     with Load(cluster.list()), leader.client.watch() as one, followers[0].client.watch() as other:
         one.open(b"load")
         other.open(b"load")
-        time.sleep(WINDOW + 2)
-        wrong = {}
-        for panel, (expression, is_right) in PANELS.items():
-            value = prometheus.value(expression)
-            if value is None or not is_right(value):
-                wrong[panel] = value
-        assert not wrong
+        await_healthy_panels(prometheus)
         assert prometheus.watch(3) - SPEED == set()
 
         changes = "etcd_server_leader_changes_seen_total"
-        before = prometheus.query(changes)
+        before = eventually(lambda: len(seen := prometheus.query(changes)) == 3 and seen, PATIENCE)
         hand_over(leader, followers[0])
         # Every member saw it, not only the one that leads now.
-        eventually(lambda: all(v == before[m] + 1 for m, v in prometheus.query(changes).items()), 5)
+        eventually(lambda: prometheus.query(changes) == {member: count + 1 for member, count in before.items()}, PATIENCE)
 
         lost = followers[1]
-        lost.kill()
         ended = time.monotonic()
-        eventually(lambda: "MoonraftMemberDown" in prometheus.alerts(), 5)
+        lost.kill()
+        eventually(lambda: "MoonraftMemberDown" in prometheus.alerts(), PATIENCE)
         if not IS_ETCD:
             for unit in ("entries", "seconds"):
-                eventually(lambda: prometheus.value("max(moonraft_follower_lag_%s) > 1" % unit), 10)
-            assert prometheus.value("max(moonraft_follower_lag_seconds)") < time.monotonic() - ended + 1
+                eventually(lambda: prometheus.value("max(moonraft_follower_lag_%s) > 1" % unit), PATIENCE)
+            lag = eventually(lambda: prometheus.value("max(moonraft_follower_lag_seconds)"), PATIENCE)
+            assert lag < time.monotonic() - ended + 1
         assert not prometheus.alerts() & {"MoonraftNoQuorum", "MoonraftNoLeader"}
         lost.spawn()
-        eventually(lambda: prometheus.alerts() <= SPEED, 2 * WINDOW + 10, 0.5)
+        eventually(lambda: prometheus.alerts() <= SPEED, PATIENCE, 0.5)
         if not IS_ETCD:
             # The leader reports the lag, and its last scrape may be older than that of the member that is back.
-            eventually(lambda: prometheus.query("max(moonraft_follower_lag_entries) < 10"), 5)
+            eventually(lambda: prometheus.query("max(moonraft_follower_lag_entries) < 10"), PATIENCE)
 
 
 #: What most rules for etcd compare: size and quota, and how much of the file is in use.
@@ -136,24 +147,24 @@ def test_space_alerts_begin_at_the_quota_and_end_with_the_clean_up(tmp_path, bin
     server = Server(tmp_path / "node", flags=["--quota-backend-bytes", str(32 << 20)])
     server.directory.mkdir()
     with Prometheus(tmp_path / "prometheus", [server.start().address]) as prometheus, server.client() as client:
-        assert eventually(lambda: prometheus.value("etcd_server_quota_backend_bytes"), 10) == 32 << 20
+        assert eventually(lambda: prometheus.value("etcd_server_quota_backend_bytes"), PATIENCE) == 32 << 20
         with pytest.raises(grpc.RpcError, match="database space exceeded"):
             for number in range(64):
                 client.put(b"big%02d" % number, os.urandom(1_000_000))
-        eventually(lambda: prometheus.query(FULL), 5)
+        eventually(lambda: prometheus.query(FULL), PATIENCE)
         if not IS_ETCD:
-            eventually(lambda: {"MoonraftNoSpace", "MoonraftQuotaNearlyUsed"} <= prometheus.alerts(), 5)
+            eventually(lambda: {"MoonraftNoSpace", "MoonraftQuotaNearlyUsed"} <= prometheus.alerts(), PATIENCE)
 
         revision = client.delete(b"big04", b"bih").header.revision
         client.compact(revision, physical=True)
         if not IS_ETCD:     # it counts the free pages only after further commits
-            eventually(lambda: prometheus.query(FRAGMENTED), 10)
+            eventually(lambda: prometheus.query(FRAGMENTED), PATIENCE)
         client.call("Maintenance.Defragment")
         for alarm in client.call("Maintenance.Alarm").alarms:
             client.call("Maintenance.Alarm", action="DEACTIVATE", memberID=alarm.memberID, alarm=alarm.alarm)
         client.put(b"small", b"")
-        eventually(lambda: not prometheus.query(FULL) and not prometheus.query(FRAGMENTED), 5)
-        eventually(lambda: prometheus.alerts() <= SPEED, 2 * WINDOW, 0.5)
+        eventually(lambda: not prometheus.query(FULL) and not prometheus.query(FRAGMENTED), PATIENCE)
+        eventually(lambda: prometheus.alerts() <= SPEED, PATIENCE, 0.5)
     server.stop()
 
 
@@ -165,7 +176,7 @@ def test_without_a_quota_no_space_alert_stands(tmp_path, binary):
         for number in range(8):
             client.put(b"big%02d" % number, os.urandom(1_000_000))
             time.sleep(0.5)
-        assert prometheus.value("etcd_mvcc_db_total_size_in_bytes") > 1e6
+        eventually(lambda: prometheus.query("etcd_mvcc_db_total_size_in_bytes > 1e6"), PATIENCE)
         assert not prometheus.query(FULL)
         if not IS_ETCD:     # its quota is then -1, and any forecast is more
             assert not prometheus.query(SOON_FULL)

@@ -1,9 +1,9 @@
 """A rate limit holds for the cluster, and a user may use all of it at one member.
 
-Method: three members with the bundled plugin rate-limit; clients that write as fast as they can and count what passes.
+Method: three members with the bundled plugin rate-limit; a burst of writes at the start of each second. No write waits for
+another, so the counts do not depend on how fast the cluster commits.
 """
 
-import threading
 import time
 
 import grpc
@@ -11,33 +11,29 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS
-from harness import ROOT
+from harness import ROOT, eventually
 
-pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.moonraft
 
 LIMIT = 30
+SHARE = LIMIT // 3
 
 
-def passed(members, seconds):
-    """Writes to all members at once. Returns how many writes a second each of them let pass."""
-    counts = [0] * len(members)
+def has_passed(write):
+    error = write.exception()
+    if error:
+        assert error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "more than %d writes" % LIMIT in error.details(), error
+    return not error
 
-    def write(number):
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            try:
-                members[number].client.put(b"/rate", b"1", timeout=5)
-                counts[number] += 1
-            except grpc.RpcError as error:
-                assert error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED, error
-                time.sleep(0.005)
 
-    threads = [threading.Thread(target=write, args=(number,)) for number in range(len(members))]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    return [count / seconds for count in counts]
+def burst(members, size):
+    """Returns how many writes each member let pass, and how many seconds of the clock the burst has touched."""
+    time.sleep(1.02 - time.time() % 1)
+    first = int(time.time())
+    writes = [[member.client.future("KV.Put", key=b"/rate", timeout=60) for _ in range(size)] for member in members]
+    counts = [sum(map(has_passed, each)) for each in writes]
+    print(first, counts)
+    return counts, int(time.time()) - first + 1
 
 
 def test_members_share_a_limit(tmp_path, binary):
@@ -48,11 +44,14 @@ def test_members_share_a_limit(tmp_path, binary):
         cluster.start()
         cluster.wait_leader()
         members = cluster.list()
-        # One member allows the whole limit: more than its third, and no more than the limit and what begins anew.
-        alone = passed(members[:1] * 3, 5)
-        assert LIMIT * 0.7 < sum(alone) < LIMIT * 1.3, alone
-        # Until the members know of each other, more can pass.
-        passed(members, 3)
-        together = passed(members, 6)
-        assert LIMIT * 0.7 < sum(together) < LIMIT * 1.3, together
-        assert all(rate > LIMIT * 0.2 for rate in together), together
+        # One member allows the whole limit, and each second begins anew.
+        for _ in range(2):
+            [alone], seconds = burst(members[:1], 4 * LIMIT)
+            assert LIMIT <= alone <= LIMIT * seconds
+
+        def each_allows_only_its_share():
+            counts, _ = burst(members, 2 * SHARE)
+            assert min(counts) >= SHARE
+            return max(counts) == SHARE
+        # Until the members know of each other, more can pass. Then the shares must outlast a report, which holds for 3 s.
+        eventually(lambda: all(each_allows_only_its_share() for _ in range(5)), 90)

@@ -360,7 +360,6 @@ def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
     assert uploads and all(headers["x-amz-security-token"] for headers in uploads)
 
 
-@pytest.mark.long
 def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(start, bucket):
     location, is_back = "s3://backups/gap", threading.Event()
     server = start(location, "--limits.memory", "64MiB", env=bucket.variables)

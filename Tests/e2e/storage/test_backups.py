@@ -109,7 +109,6 @@ def test_a_failure_is_reported_and_costs_no_good_backup(start, tmp_path):
     assert (tmp_path / "kept" / good[0].name).exists()
 
 
-@pytest.mark.long
 def test_a_member_that_was_away_saves_no_old_data(tmp_path):
     """It needs a snapshot that takes seconds to arrive. Until then it has only what it knew before."""
     few = ["--snapshot-count", "50", "--snapshot-catchup-entries", "10", "--peers.snapshot-rate", "1MiB"]

@@ -31,7 +31,6 @@ def switch(member):
     return member.spawn()
 
 
-@pytest.mark.long
 def test_one_wrong_copy_and_its_copy_do_not_outvote_the_right_one(etcd, tmp_path):
     first, second, third = etcd
     ids = [member.status().header.member_id for member in etcd]

@@ -171,7 +171,6 @@ def test_neither_an_event_loop_nor_a_turn_waits_for_records_on_the_disk(start):
 
 # ---- A start after a crash ----
 
-@pytest.mark.long
 def test_a_killed_member_starts_from_a_checkpoint_with_all_later_writes(start):
     member = start()
     client = member.client()

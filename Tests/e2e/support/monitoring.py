@@ -17,6 +17,8 @@ RULES = ROOT / "deploy/prometheus/alerts.yml"
 RECORDING = ROOT / "deploy/prometheus/recording.yml"
 #: Seconds over which rates are taken here; the rules say minutes and hours.
 WINDOW = 10
+#: Seconds to wait for what Prometheus shows. Only a failing test needs them all.
+PATIENCE = 60
 
 
 def program():
@@ -56,7 +58,7 @@ class Prometheus:
 
     def __enter__(self):
         try:
-            eventually(lambda: self.value("count(up)"), 60)
+            eventually(self.has_scraped, PATIENCE)
             return self
         except BaseException:
             self.__exit__()
@@ -66,16 +68,21 @@ class Prometheus:
         self.process.terminate()
         self.process.wait()
 
-    def get(self, path):
+    def has_scraped(self):
         try:
-            return json.load(urllib.request.urlopen("http://%s/api/v1/%s" % (self.address, path), timeout=5))["data"]
-        except urllib.error.HTTPError as error:
-            if error.code == 503:       # it is still starting
-                return {}
-            raise AssertionError("%s: %s" % (path, error.read().decode()))
+            return self.value("count(up)")
         except OSError:
             assert self.process.poll() is None, (self.directory / "log").read_text()[-1000:]
-            return {}
+            return False
+
+    def get(self, path):
+        """Raises if Prometheus does not respond, so that its silence cannot pass for the end of an alert."""
+        try:
+            return json.load(urllib.request.urlopen("http://%s/api/v1/%s" % (self.address, path), timeout=PATIENCE))["data"]
+        except urllib.error.HTTPError as error:
+            if error.code == 503:       # it is still starting
+                raise
+            raise AssertionError("%s: %s" % (path, error.read().decode()))
 
     def query(self, expression):
         """What the expression gives now, by labels."""

@@ -79,7 +79,7 @@ class Node:
         request = urllib.request.Request("http://127.0.0.1:%d%s" % (self.api_port, path),
                                          json.dumps(body).encode() if body else None)
         try:
-            with urllib.request.urlopen(request, timeout=15) as reply:
+            with urllib.request.urlopen(request, timeout=60) as reply:
                 text = reply.read().decode()
         except urllib.error.HTTPError as error:
             text = error.read().decode()
@@ -97,7 +97,7 @@ class Node:
 
     def sql(self, text):
         with psycopg2.connect(host="127.0.0.1", port=self.port, user="postgres", dbname="postgres",
-                              connect_timeout=3) as connection:
+                              connect_timeout=30) as connection:
             with connection.cursor() as cursor:
                 cursor.execute(text)
                 return cursor.fetchall() if cursor.description else None

@@ -227,7 +227,6 @@ def test_closed_windows_hold_bounded_memory(strict):
     assert grown < 12 << 20, "%d MiB wait for closed windows" % (grown >> 20)
 
 
-@pytest.mark.long
 def test_many_idle_connections(server, client):
     """Three hundred sockets that say nothing, or half a preface, do not keep others out."""
     idle = []
