@@ -100,6 +100,7 @@ let package = Package(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
             path: "Sources/Support/Cryptography"),
+        .target(name: "MoonraftGoText", dependencies: ["MoonraftBase"], path: "Sources/Support/GoText"),
         .target(name: "MoonraftLogging", dependencies: ["MoonraftText", logging], path: "Sources/Support/Logging"),
         .target(
             name: "MoonraftMetrics",
@@ -327,10 +328,10 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAdminWire",
                 "MoonraftAuditView", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML",
-                "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio, nioHTTP1,
-                nioPosix, protobuf,
+                "MoonraftDisk", "MoonraftFormats", "MoonraftGoText", "MoonraftHTTPClient", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftMetrics", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS",
+                "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio,
+                nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
             swiftSettings: hotPathSettings + coldPathSettings),
@@ -420,9 +421,9 @@ let package = Package(
         .testTarget(
             name: "MoonctlTests",
             dependencies: [
-                "Moonraft", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", "MoonraftWire",
-                "moonctl", argumentParser, nioPosix, protobuf,
+                "Moonraft", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftGoText",
+                "MoonraftKVCodec", "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine", "MoonraftTOML",
+                "MoonraftText", "MoonraftWire", "moonctl", argumentParser, nioPosix, protobuf,
             ],
             path: "Tests/MoonctlTests"),
         .testTarget(

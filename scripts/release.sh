@@ -4,7 +4,7 @@
 #   release.sh KEY              signs the checksums with this key of GnuPG
 #   release.sh --rehearse KEY   does the same for a commit that is no release: it only reports what would stop one
 #
-# With MOONRAFT_NO_BUILD=1, a rehearsal packs the last build.
+# With MOONRAFT_NO_BUILD=1, a rehearsal packs the last full build (build.sh --full).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -63,7 +63,7 @@ cp -r deploy/helm/moonraft "$chart"
 sed -i "s|^  repository: moonraft$|  repository: $(scripts/image-repository.sh)|" "$chart/values.yaml"
 "$helm" package "$chart" --destination dist
 lintian --fail-on error dist/moonraft_*.deb
-"$python" scripts/sbom.py "$version" bin/moonraft bin/moonctl >"dist/moonraft-$version.cdx.json"
+"$python" scripts/sbom.py "$version" .build-full/release/{moonraft,moonctl} >"dist/moonraft-$version.cdx.json"
 gpg --armor --export -- "$key" >dist/signing-key.asc
 
 (cd dist && rm SHA256SUMS && sha256sum -- * >SHA256SUMS)

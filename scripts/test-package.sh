@@ -14,8 +14,7 @@ command -v debootstrap >/dev/null || scripts/install-deps.sh debootstrap
 if [ -e dist/SHA256SUMS.asc ]; then
     echo "dist/ has a signed release, which is tested as it is"
 else
-    # Never test an older build than the one in bin/.
-    if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh; fi
+    scripts/package.sh
     scripts/image.sh --no-build
 fi
 package="$(ls "$PWD"/dist/moonraft_*.deb)"

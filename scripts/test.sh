@@ -3,6 +3,7 @@
 #
 #   test.sh --check [FILTER]   lint and unit tests
 #   test.sh                    what CI runs: those, and the tests of the release build
+#   test.sh --end-to-end       only its last stage, with the programs that are in bin/
 #   test.sh --long             the slow variations
 #
 # The first stage that fails ends the run. Only a long run continues, because nobody waits for it.
@@ -92,6 +93,8 @@ if [ "$mode" = --check ]; then
     stage "debug build" scripts/build-tests.sh
     stage "unit tests" scripts/test-unit.sh "${2:-}"
     stage lint wait_for_background
+elif [ "$mode" = --end-to-end ]; then
+    stage "end-to-end tests" end_to_end bin -m "not long"
 elif [ "$mode" = --long ]; then
     export MOONRAFT_LONG_TESTS=1
     scripts/build.sh && scripts/build.sh moonraft-sim && scripts/build-tests.sh || exit 1

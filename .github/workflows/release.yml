@@ -23,6 +23,8 @@ jobs:
       - run: make release KEY="$KEY"
         env:
           KEY: ${{ vars.SIGNING_KEY_FINGERPRINT }}
+      # `make release` has put the full build into bin/, which optimises more than the build of `make test`.
+      - run: scripts/test.sh --end-to-end
       - run: make publish
         env:
           GH_TOKEN: ${{ github.token }}

@@ -77,6 +77,17 @@ struct LiveArchiveTests {
         #expect(failure.contains("\(last) does not exist") && failure.hasSuffix("--to r3 restores it"))
     }
 
+    @Test func changesWithoutABaseBackupDoNotPassAsVerified() throws {
+        let store = try ChangingStore(before) { _, call, objects in
+            guard case .read = call else { return nil }
+            return objects.filter { BackupName($0.key) == nil }
+        }
+        let during = #expect(throws: ArchiveError.self) { try store.verifyAll() }
+        let afterwards = #expect(throws: ArchiveError.self) { try store.verifyAll() }
+        #expect(during?.isMissingObject == true)
+        #expect(afterwards?.description.hasPrefix("there is no base backup") == true)
+    }
+
     @Test(arguments: [0, 1]) func restartsAreBounded(excess: Int) throws {
         let end = member.store.bases[0].time + Int64(ArchiveReader.maxRestarts + excess)
         let store = try replacingEachReadObject { text in

@@ -70,6 +70,18 @@ import Testing
         }
     }
 
+    /// etcd sends a ping for each request, and SwiftNIO accepts 200 in 30 seconds.
+    @Test(arguments: servers) func thePingsOfABusyServerDoNotCloseTheConnection(server: Server) async throws {
+        try await withCluster(server) { cluster, _ in
+            let link = try await Link(to: cluster.members[0])
+            let client = try MoonraftClient(configuration: .init(endpoints: [link.endpoint]))
+            try await client.put("k", "first")
+            let connections = link.channelCount
+            for number in 1...300 { try await client.put("k", "\(number)") }
+            #expect(link.channelCount == connections)
+        }
+    }
+
     @Test(arguments: servers) func aTransactionRunsOneBranch(server: Server) async throws {
         try await withCluster(server) { _, client in
             let created = try await client.transaction(if: .empty(.prefix("k"))) {

@@ -36,12 +36,15 @@ import Testing
 
     /// While etcd catches up, it sends 1,000 revisions at a time, each time with its newest revision in the header.
     @Test(arguments: servers) func aWatchThatBreaksWhileItCatchesUpSkipsNothing(server: Server) async throws {
-        try await withCluster(server) { cluster, client in
+        try await withCluster(server) { cluster, _ in
             let count = 2500
             let link = try await Link(to: cluster.members[0])
-            try await withThrowingDiscardingTaskGroup { group in
-                for _ in 0..<50 { group.addTask { for _ in 0..<count / 50 { try await client.put("k", "") } } }
-            }
+            // So many calls of a debug build would starve the other suites, which share its threads.
+            try await shell(
+                """
+                curl --silent --fail --noproxy '*' --parallel --data '{"key": "aw=="}' \
+                    'http://\(cluster.endpoints[0].authority)/v3/kv/put?[1-\(count)]'
+                """)
             try await makeClient([link.endpoint]).withWatch(.all, after: Revision(1)) { watch in
                 for version in 1...count {
                     try #require(try await watch.next().current?.version == Int64(version))

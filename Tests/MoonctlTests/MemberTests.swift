@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftGoText
 import MoonraftWire
 import Testing
 

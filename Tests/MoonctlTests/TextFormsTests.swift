@@ -1,3 +1,4 @@
+import MoonraftGoText
 import Testing
 
 @testable import moonctl

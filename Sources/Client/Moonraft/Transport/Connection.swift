@@ -36,7 +36,12 @@ package final class Connection: Sendable {
                 let (configured, state) = try await dialer.connect(
                     to: endpoint, applicationProtocol: "h2", timeout: configuration.connectTimeout
                 ) { channel in
-                    configure(channel).flatMapThrowing { configured in
+                    // First, because the HTTP/2 handler writes the preface as soon as it is added.
+                    channel.eventLoop.makeCompletedFuture {
+                        try channel.pipeline.syncOperations.addHandler(PingAckDelayHandler())
+                    }.flatMap {
+                        configure(channel)
+                    }.flatMapThrowing { configured in
                         let pipeline = channel.pipeline.syncOperations
                         let state = ConnectionState()
                         let http2 = try pipeline.handler(type: NIOHTTP2Handler.self)

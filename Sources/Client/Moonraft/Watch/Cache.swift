@@ -143,6 +143,8 @@ public final class Cache: Sendable {
         }
         var loop = WatchLoop(client.channel, range, after: revision, witness: newest, isTrusted: isTrusted)
         loop.progress = progress
+        // The cache is in use already, so `isConnected` must show a failure of the first stream too.
+        loop.retriesSilently = false
         try await loop.runPublicly { update in
             switch update {
             case .connected(let revision):

@@ -23,7 +23,9 @@ package struct WatchLoop {
     private var position: WatchPosition
     /// Whether the next stream must wait for a check of the cluster's history.
     private var needsCheck = false
-    private var isFirstStream = true
+
+    /// Whether the channel may try the next stream again, without an ``Update/disconnected(_:)``.
+    var retriesSilently = true
 
     /// Makes the loop ask its member how far the watch has come. Nil if nobody will.
     var progress: WatchProgress?
@@ -96,9 +98,9 @@ package struct WatchLoop {
         var options = ClusterChannel.Options(timeout: channel.configuration.requestTimeout)
         // Another member may have another history, so later streams are repeated only by this loop.
         options.limitsWholeStream = false
-        options.retries = isFirstStream
+        options.retries = retriesSilently
         options.laterRequests = progress?.requests
-        isFirstStream = false
+        retriesSilently = false
         position.beginStream()
         let channel = channel
         try await channel.stream(.watch, Etcdserverpb_WatchRequest.with { $0.createRequest = create }, options) {

@@ -14,6 +14,7 @@
 // library would quote the extra words, which may be passwords.
 
 import ArgumentParser
+import MoonraftGoText
 import MoonraftText
 
 /// Parses a command line in etcdctl's syntax with ArgumentParser.

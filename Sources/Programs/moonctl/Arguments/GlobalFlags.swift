@@ -1,4 +1,5 @@
 import ArgumentParser
+import MoonraftGoText
 
 /// The flags of all commands. A flag that is not given stays nil, so the environment or a context can set it.
 /// `GlobalOptions` has the final values.

@@ -1,3 +1,5 @@
+import MoonraftGoText
+
 /// A value that the flag does not accept.
 struct ValueError: Error, CustomStringConvertible {
     let reason: String

@@ -1,5 +1,6 @@
 import Glibc
 import Moonraft
+import MoonraftGoText
 import NIOPosix
 
 /// Runs a program until it ends. Its arguments are bytes, and it shares this process's terminal.

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftGoText
 import MoonraftWire
 
 /// `get`: reads one key or a range.

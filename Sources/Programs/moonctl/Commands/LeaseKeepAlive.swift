@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftGoText
 import MoonraftWire
 
 /// `lease keep-alive`: renews a lease after each third of its TTL until it has ended.

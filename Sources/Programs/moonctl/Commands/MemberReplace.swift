@@ -9,6 +9,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftBase
+import MoonraftGoText
 import MoonraftWire
 
 /// The steps for a given membership.

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
 import MoonraftBase
+import MoonraftGoText
 import MoonraftProgress
 import MoonraftWire
 import SwiftProtobuf

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftBase
+import MoonraftGoText
 import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftWire
 
 /// `put`: writes one key. The value is the second argument or all of standard input.

@@ -8,6 +8,7 @@
 // A quoted text is a Go string literal. Numbers are decimal; lease ids are hexadecimal.
 
 import FoundationEssentials
+import MoonraftGoText
 import MoonraftWire
 
 /// Parses the lines of a transaction.

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftGoText
 import MoonraftWire
 
 /// `watch`: prints events as they arrive, or runs a program for each one, until the server ends the watch.

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftWire
 
 /// The flags of `put` and `del` that only Moonraft's client has.

@@ -1,4 +1,5 @@
 import Moonraft
+import MoonraftGoText
 import MoonraftTOML
 
 /// How to reach one cluster: some of the global flags, under a name.

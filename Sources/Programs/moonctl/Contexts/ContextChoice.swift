@@ -1,3 +1,5 @@
+import MoonraftGoText
+
 /// Which context a command uses.
 enum ContextChoice {
     static let variable = "MOONCTL_CONTEXT"

@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 /// The findings of a diagnosis, for people and for programs.

@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 extension Moonraftpb_DryRunResponse: Report {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 /// `plugin errors`: the errors of scripts, which clients do not get.

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import Moonraft
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftKVCodec
 import MoonraftProgress
 import MoonraftText

@@ -1,3 +1,5 @@
+import MoonraftGoText
+
 /// A table without borders, for people and for programs such as awk: at least two spaces are between two columns, and each
 /// row is one line.
 struct Columns {

@@ -1,5 +1,6 @@
 import Moonraft
 import MoonraftBase
+import MoonraftGoText
 import MoonraftProgress
 import MoonraftWire
 

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftGoText
 import MoonraftText
 
 /// Durations in Go's format: `1m30s`, `1.892706ms`, `250µs`.

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftGoText
 
 /// The response of a command as a value. `text` is etcdctl's JSON; ``ReadableValue`` is made for people and scripts.
 /// Members keep their order.

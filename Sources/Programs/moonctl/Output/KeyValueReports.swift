@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftGoText
 import MoonraftWire
 
 // Responses of the KV service.

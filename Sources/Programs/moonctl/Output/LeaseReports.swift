@@ -1,3 +1,4 @@
+import MoonraftGoText
 import MoonraftWire
 import SwiftProtobuf
 

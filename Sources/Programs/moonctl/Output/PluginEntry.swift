@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 /// One plugin on one node.

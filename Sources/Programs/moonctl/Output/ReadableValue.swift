@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftBase
+import MoonraftGoText
 
 /// A response as `--output` shows it. It has the fields of etcdctl's JSON, and all of them, also those with default
 /// values. Keys and values are text, ids are hexadecimal as commands take them, and enumerations have names.

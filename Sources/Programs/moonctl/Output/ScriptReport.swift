@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 /// The part of `plugin status` about procedures, timers, jobs, and what hooks have missed.

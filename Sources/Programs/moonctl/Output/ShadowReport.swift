@@ -1,3 +1,4 @@
+import MoonraftGoText
 import MoonraftText
 
 /// The part of `plugin status` that shows where shadows differ, on all members together.

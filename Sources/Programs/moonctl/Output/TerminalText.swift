@@ -1,3 +1,5 @@
+import MoonraftGoText
+
 /// Fits texts from other people into the lines of a terminal. Control characters are escaped.
 enum TerminalText {
     static let lineWidth = 80

@@ -1,3 +1,4 @@
+import MoonraftGoText
 import MoonraftMetrics
 
 /// The series of a `/metrics` page, in the text format of Prometheus.

@@ -94,9 +94,9 @@ package struct ArchiveReader {
             do {
                 return try work(listed)
             } catch let error as ArchiveError where error.isMissingObject {
-                guard let present = try relist(listed), !Set(listed.bases).isSubset(of: present.bases) else {
-                    throw error
-                }
+                guard let present = try relist(listed), !present.bases.isEmpty,
+                    !Set(listed.bases).isSubset(of: present.bases)
+                else { throw error }
                 listed = present
             }
         }
@@ -332,7 +332,9 @@ package struct ArchiveReader {
     ///
     /// - Parameter report: called for each backup, with the last state that follows from it.
     package func verifyAll(_ report: (BackupName, _ reached: String) -> Void) throws {
-        for listed in try timelines() {
+        let all = try timelines()
+        if all.allSatisfy(\.bases.isEmpty) { throw ArchiveError("there is no base backup in \(store.location)") }
+        for listed in all {
             try restartingAfterExpiry(listed) { try verify($0, report) }
         }
     }

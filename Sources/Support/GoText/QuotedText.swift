@@ -1,7 +1,7 @@
 /// Parses Go string literals: `"…"` with escapes, or `` `…` `` without.
-enum QuotedText {
+package enum QuotedText {
     /// Removes a literal from the front and returns its bytes. Returns nil and removes nothing if there is none.
-    static func take(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
+    package static func take(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
         var work = rest
         guard let quote = work.popFirst() else { return nil }
         var bytes: [UInt8] = []

@@ -1,12 +1,12 @@
 import MoonraftBase
 
 /// Strings in the formats of Go's fmt and strconv. Scripts that use etcdctl parse them.
-enum GoText {
-    static func quote(_ text: String) -> String { quote(Array(text.utf8)) }
+package enum GoText {
+    package static func quote(_ text: String) -> String { quote(Array(text.utf8)) }
 
     /// The bytes as a double-quoted Go literal (`%q`). Printable text stays unchanged; everything else, and every
     /// byte that is not valid UTF-8, is escaped.
-    static func quote(_ bytes: some Collection<UInt8>) -> String {
+    package static func quote(_ bytes: some Collection<UInt8>) -> String {
         var out = "\""
         var decoder = UTF8Scanner(bytes)
         while let chunk = decoder.next() {
@@ -48,59 +48,25 @@ enum GoText {
     }
 
     /// Every byte as `\xNN`. This is how `--hex` shows keys and values.
-    static func hexEscaped(_ bytes: some Sequence<UInt8>) -> String {
-        bytes.map { "\\x" + hex($0) }.joined()
+    package static func hexEscaped(_ bytes: some Sequence<UInt8>) -> String {
+        Array(bytes).map { "\\x" + hex($0) }.joined()
     }
 
     private static func hex(_ byte: UInt8) -> String { padded(String(byte, radix: 16), 2) }
 
-    static func padded(_ digits: String, _ width: Int) -> String {
+    package static func padded(_ digits: String, _ width: Int) -> String {
         String(repeating: "0", count: max(0, width - digits.count)) + digits
     }
 
     /// `%016x` of a signed number.
-    static func leaseID(_ id: Int64) -> String {
+    package static func leaseID(_ id: Int64) -> String {
         id < 0
             ? "-" + padded(String(id.magnitude, radix: 16), 15) : padded(id.hexadecimal, 16)
     }
 
     /// `%16x`: at least 16 characters, padded with spaces on the left.
-    static func hex16(_ number: UInt64) -> String {
+    package static func hex16(_ number: UInt64) -> String {
         let digits = String(number, radix: 16)
         return String(repeating: " ", count: max(0, 16 - digits.count)) + digits
-    }
-
-}
-
-/// Splits bytes into UTF-8 characters. As in Go, invalid bytes are returned one at a time.
-struct UTF8Scanner {
-    enum Chunk: Equatable {
-        case scalar(Unicode.Scalar)
-        case invalid(UInt8)
-    }
-
-    private var rest: ArraySlice<UInt8>
-
-    init(_ bytes: some Collection<UInt8>) { rest = Array(bytes)[...] }
-
-    mutating func next() -> Chunk? {
-        guard let first = rest.first else { return nil }
-        let length =
-            switch first {
-            case 0x00...0x7F: 1
-            case 0xC2...0xDF: 2
-            case 0xE0...0xEF: 3
-            case 0xF0...0xF4: 4
-            default: 0
-            }
-        let bytes = rest.prefix(length)
-        if length > 0, bytes.count == length,
-            let text = String(validating: bytes, as: UTF8.self), let scalar = text.unicodeScalars.first
-        {
-            rest = rest.dropFirst(length)
-            return .scalar(scalar)
-        }
-        rest = rest.dropFirst()
-        return .invalid(first)
     }
 }
