@@ -499,7 +499,7 @@ let package = Package(
             name: "MoonraftStorageTests",
             dependencies: [
                 "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftStorage",
+                "MoonraftStorage", "MoonraftTestScale",
             ],
             path: "Tests/StorageTests"),
         .testTarget(

@@ -39,13 +39,12 @@ stage() {
     [ -z "$verdict" ] || [ "$mode" = --long ] || exit 1
 }
 
-# For a command that has work for one core only.
+# Runs a command on the CPU time that the next stages leave, so that their tests still meet their deadlines.
 in_background() {
-    # With job control, the command gets a process group, which `finish` can end.
-    set -m
-    "$@" </dev/null >"$background_log" 2>&1 &
+    # `finish` ends the new session's process group. A kernel with autogroups weighs sessions, and not processes.
+    setsid nice -n 10 env --default-signal=INT bash -c '{ echo 10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' - "$@" \
+        </dev/null >"$background_log" 2>&1 &
     background=$!
-    set +m
 }
 
 wait_for_background() {
@@ -115,16 +114,17 @@ elif [ "$mode" = --long ]; then
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
-    stage "debug build" scripts/build-tests.sh
-    stage "unit tests" scripts/test-unit.sh
     in_background scripts/venv.sh
-    stage "release build" scripts/build.sh
+    stage "debug build" scripts/build-tests.sh
     stage "Python packages" wait_for_background
+    in_background scripts/build.sh
+    stage "unit tests" scripts/test-unit.sh
+    stage chart scripts/test-chart.sh
+    stage "rest of the release build" wait_for_background
     in_background scripts/build.sh moonraft-sim
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
-    stage chart scripts/test-chart.sh
     stage library scripts/watch-tests.py scripts/test-library.sh
-    stage "build of the simulator" wait_for_background
+    stage "rest of the simulator's build" wait_for_background
     stage simulation simulate 200
     stage "end-to-end tests" end_to_end bin -m "not long"
 fi

@@ -109,6 +109,12 @@ import Testing
         #expect(try texts.map { try Endpoint($0).usesTLS(hasOptions: true) } == [true, false, true, true, true])
     }
 
+    @Test func aDumpOfTheConfigurationDoesNotReadTheEventLoops() throws {
+        var dumped = ""
+        dump(try ClientConfiguration(endpoints: ["[::1]:2379"]), to: &dumped)
+        #expect(dumped.contains("requestTimeout") && !dumped.contains("EventLoop"))
+    }
+
     @Test func secretsAreNotPrinted() throws {
         let identity = TLSOptions.Identity(certificateChain: .pem("public"), privateKey: .pem("secret"))
         let configuration = try ClientConfiguration(

@@ -2,6 +2,7 @@
 // in different orders, compared with a sorted array, and checked node by node (IndexChecker).
 
 import MoonraftKVCodec
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftMVCC
@@ -141,7 +142,7 @@ enum KeyShape: String, CaseIterable {
         _ index: KeyIndex, _ live: [Bytes], _ random: inout SeededGenerator
     ) {
         #expect(index.liveCount == live.count)
-        for _ in 0..<40 {
+        for _ in 0..<scaled(10, long: 40) {
             let key = live.randomElement(using: &random) ?? []
             let end =
                 random.chance(1, in: 5)

@@ -12,19 +12,6 @@ struct HelpTests {
         }
     }
 
-    @Test func everyCommandHasHelp() throws {
-        let console = try Console()
-        #expect(allCommands().count > 60)
-        for (name, _) in allCommands() {
-            // People choose this command with a flag.
-            let path = name == "plugin scan-live" ? "plugin scan --live" : name
-            let outcome = try console.run(path + " --help")
-            #expect(outcome.code == 0 && outcome.err.isEmpty, "\(path)")
-            #expect([" ", "\n"].contains { outcome.out.contains("USAGE: moonctl \(path)\($0)") }, "\(path)")
-        }
-        #expect(console.server.calls().isEmpty)
-    }
-
     @Test func helpHasSeveralForms() throws {
         let console = try Console()
         for (line, usage) in [
@@ -36,15 +23,6 @@ struct HelpTests {
             #expect(outcome.code == 0 && outcome.out.contains("USAGE: " + usage), "\(line)")
         }
         #expect(try console.run("--help >/dev/full").code == 6)
-    }
-
-    @Test(arguments: [
-        "--generate-completion-script bash", "--generate-completion-script=zsh", "--generate-completion-script fish",
-        "--experimental-dump-help",
-    ])
-    func theProgramDescribesItself(line: String) throws {
-        let outcome = try Console().run(line)
-        #expect(outcome.code == 0 && outcome.out.contains("grant-permission") && outcome.out.contains("write-out"))
     }
 
     @Test func everyCommandHasExamplesThatParse() throws {

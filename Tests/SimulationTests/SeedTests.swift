@@ -13,9 +13,10 @@ import Testing
     }
 
     @Test func theSameSeedGivesTheSameRun() {
-        let first = Simulation.run(seed: 77, operations: 80)
-        let second = Simulation.run(seed: 77, operations: 80)
+        let operations = scaled(20, long: 80)
+        let first = Simulation.run(seed: 77, operations: operations)
+        let second = Simulation.run(seed: 77, operations: operations)
         #expect(first.digest == second.digest && first.events == second.events)
-        #expect(Simulation.run(seed: 78, operations: 80).digest != first.digest)
+        #expect(Simulation.run(seed: 78, operations: operations).digest != first.digest)
     }
 }

@@ -149,8 +149,7 @@ import Testing
         let machine = machine()
         machine.apply(Command.leaseGrant(id: 1, ttlSeconds: 60, caller: machine.root))
         let user = machine.caller("u")
-        let clock = ContinuousClock()
-        let elapsed = clock.measure {
+        let elapsed = cpuTime {
             for number in 0..<5_000 { machine.put(Put("b\(number)", lease: 1), as: user) }
         }
         #expect(machine.keys(ofLease: 1).count == 5_000)

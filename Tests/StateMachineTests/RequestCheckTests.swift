@@ -101,10 +101,11 @@ private func verdict(_ get: Get) -> ApplyError? {
         let nested = (20_000..<40_000).map { Operation.txn(Txn(then: [range($0)])) }
         let free = Operation.txn(Txn(then: [.put(Put("k1000001"))]))
         let taken = Operation.txn(Txn(then: [.put(Put("k1060000a"))]))
-        let start = ContinuousClock.now
-        #expect(verdict(Txn(then: own + nested + [free]), maxOps: .max) == nil)
-        #expect(verdict(Txn(then: own + nested + [taken]), maxOps: .max) == .duplicateKey)
-        #expect(ContinuousClock.now - start < .seconds(10))
+        let elapsed = cpuTime {
+            #expect(verdict(Txn(then: own + nested + [free]), maxOps: .max) == nil)
+            #expect(verdict(Txn(then: own + nested + [taken]), maxOps: .max) == .duplicateKey)
+        }
+        #expect(elapsed < .seconds(10))
     }
 
     /// Each level of nesting once copied all writes below it.
@@ -222,10 +223,9 @@ private func verdict(_ get: Get) -> ApplyError? {
             Operation.txn(Txn(then: (0..<20).map { leaf(prefix * 100 + $0) }))
         }
         let txn = Txn(then: (0..<20).map(middle))
-        let clock = ContinuousClock()
         let message = txn.message
         var error: ApplyError?
-        let elapsed = clock.measure {
+        let elapsed = cpuTime {
             message.withUnsafeBytes { bytes in
                 do {
                     try RequestCheck.txn(try TxnRequestView(bytes), maxOps: 128)

@@ -1,6 +1,7 @@
 import Foundation
 import MoonraftDisk
 import MoonraftKVCodec
+import MoonraftTestScale
 import Testing
 
 @testable import MoonraftStorage
@@ -110,6 +111,7 @@ import Testing
             positions += stride(from: 40, to: 4096, by: 997).map { page + $0 }
             positions += [page + 4088, page + 4000, page + 4001, page + 4002]
         }
+        positions = sample(of: positions)
         var faults = 0
         for (number, position) in positions.enumerated() {
             let damage: UInt8 = number % 3 == 0 ? 0xFF : 1 << UInt8(number % 8)
@@ -269,6 +271,7 @@ import Testing
         for page in stride(from: 8192, to: sound.count, by: 4096) where sound[page + 10] == 2 && page % 5 == 0 {
             positions += (8..<60).map { page + $0 } + stride(from: 2_000, to: 4096, by: 61).map { page + $0 }
         }
+        positions = sample(of: positions)
         var rejected = 0
         for (number, position) in positions.enumerated() {
             var damaged = sound
@@ -330,4 +333,9 @@ import Testing
         #expect(throws: BackendError.self) { try roomy.run() }
         try tight.run()
     }
+}
+
+/// The step is a prime, so that a quick run meets each field on some page.
+private func sample(of positions: [Int]) -> [Int] {
+    stride(from: 0, to: positions.count, by: scaled(5, long: 1)).map { positions[$0] }
 }

@@ -9,9 +9,10 @@ import Testing
 /// Compression changes the size of the file, and nothing that a reader sees.
 @Suite struct CompressionTests {
     private let temporary = TemporaryDirectory()
-    private let values = [0, 511, 512, 3_000, 100_000, 1_500_000].flatMap {
+    private static let values = [0, 511, 512, 3_000, 100_000, 1_500_000].flatMap {
         [StoredRecords.text($0), StoredRecords.noise($0)]
     }
+    private let values = Self.values
     private var records: [[UInt8]] { zip(Int64(2)..., values).map(StoredRecords.record) }
 
     private func open(_ name: String = "db", compression: Bool = true) throws -> Backend {

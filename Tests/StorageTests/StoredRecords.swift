@@ -16,9 +16,16 @@ enum StoredRecords {
         return writer.bytes
     }
 
-    static func text(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(97 + $0 % 23) } }
+    static func text(_ count: Int) -> [UInt8] {
+        var bytes = Array(String(repeating: "abcdefghijklmnopqrstuvw", count: count / 23 + 1).utf8)
+        bytes.removeLast(bytes.count - count)
+        return bytes
+    }
 
-    static func noise(_ count: Int) -> [UInt8] { (0..<count).map { _ in .random(in: 0...255) } }
+    static func noise(_ count: Int) -> [UInt8] {
+        let words = (0...count / 8).map { _ in UInt64.random(in: 0 ... .max) }
+        return words.withUnsafeBytes { Array(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
+    }
 }
 
 extension Backend {

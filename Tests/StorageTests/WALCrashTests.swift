@@ -1,5 +1,6 @@
 import MoonraftDisk
 import MoonraftStorage
+import MoonraftTestScale
 import Testing
 
 /// A power cut at any moment loses no write for which `flush` has returned, and the log can always be recovered,
@@ -108,7 +109,7 @@ import Testing
                     try check(
                         disk.clone(), log, acknowledged: acknowledged,
                         "operation \(number), sectors \(String(mask, radix: 2)), names \(newNames)")
-                    if subset % 7 == 0 {
+                    if scaled(variants % 29 == 0, long: subset % 7 == 0) {
                         try cutDuringRecovery(disk, log, acknowledged, "operation \(number)")
                     }
                 }

@@ -170,8 +170,9 @@ package struct CommandLineFlags: Sendable {
         return ConfigurationError(message: "flag provided but not defined: \(spelling)\(hint)")
     }
 
-    /// The flag section of `--help`: the name, default and description of every setting.
-    package static var help: String {
+    /// The flag section of `--help`: the name, default and description of every setting. ArgumentParser reads it several
+    /// times at each start.
+    package static let help: String = {
         var lines = [
             "  --config-file FILE",
             "      etcd's own configuration file, in YAML. As in etcd, it replaces",
@@ -188,7 +189,7 @@ package struct CommandLineFlags: Sendable {
             }
         }
         return lines.joined(separator: "\n") + "\n"
-    }
+    }()
 }
 
 /// Breaks prose into lines.
@@ -196,7 +197,7 @@ enum TextWrap {
     static func lines(_ text: String, width: Int) -> [String] {
         var lines: [String] = []
         var line = ""
-        for word in text.split(whereSeparator: \.isWhitespace) {
+        for word in text.split(whereSeparator: { $0 == " " || $0 == "\n" }) {
             if !line.isEmpty && line.count + 1 + word.count > width {
                 lines.append(line)
                 line = ""

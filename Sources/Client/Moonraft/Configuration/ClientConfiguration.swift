@@ -34,7 +34,12 @@ public struct ClientConfiguration: Sendable {
     /// watches, locks, elections and services too, but not to permissions or procedures.
     public var namespace: Key = ""
     /// Runs the connections. It must be a group of NIOPosix, or one of its event loops.
-    public var eventLoopGroup: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
+    public var eventLoopGroup: any EventLoopGroup {
+        get { group() }
+        set { group = { newValue } }
+    }
+    /// A closure hides the group from `dump`, which would read the state of its loops while they change it.
+    private var group: @Sendable () -> any EventLoopGroup = { MultiThreadedEventLoopGroup.singleton }
 
     /// A command line client uses the endpoints in the order of its flag.
     package var shufflesEndpoints = true
