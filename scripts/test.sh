@@ -119,7 +119,7 @@ else
     stage "Python packages" wait_for_background
     in_background scripts/build.sh
     stage "unit tests" scripts/test-unit.sh
-    stage chart scripts/test-chart.sh
+    MOONRAFT_BIN="$PWD/.build-debug/debug/moonraft" stage chart scripts/test-chart.sh
     stage "rest of the release build" wait_for_background
     in_background scripts/build.sh moonraft-sim
     stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)

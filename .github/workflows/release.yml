@@ -17,14 +17,14 @@ jobs:
       - uses: ./.github/actions/prepare
       # The versions of the dependencies are resolved anew, so the release is built from those that have just been tested.
       - run: make test
+      # The files contain the full build, which optimises more than that of `make test`.
+      - run: scripts/build.sh --full && scripts/test.sh --end-to-end
       - run: printenv SIGNING_KEY | gpg --batch --import
         env:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
       - run: make release KEY="$KEY"
         env:
           KEY: ${{ vars.SIGNING_KEY_FINGERPRINT }}
-      # `make release` has put the full build into bin/, which optimises more than the build of `make test`.
-      - run: scripts/test.sh --end-to-end
       - run: make publish
         env:
           GH_TOKEN: ${{ github.token }}

@@ -72,9 +72,12 @@ import Testing
         patient.run(seconds: 300)
         #expect(patient.failing.isEmpty)
         patient.serve(["kubernetes": 3000, "o'hara": 9000])
+        patient.sample.load.append(
+            .init(kind: .prefix, name: Array("jobs/".utf8), load: Load(requests: 18000, bytes: 0)))
         patient.run(seconds: 12)
         let finding = try #require(patient.record.findings.first)
         #expect(finding.text.hasPrefix("The user o'hara floods the member with 9000 requests"))
+        #expect(finding.key.elementsEqual("jobs/".utf8))
         #expect(finding.command == #"moonctl audit --by 'o'\''hara' --since 5m"#)
         patient.run(seconds: 3000)
         #expect(patient.failing == ["client-floods"])

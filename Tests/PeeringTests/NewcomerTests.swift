@@ -26,6 +26,7 @@ import Testing
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member, four.member], removed: [])
         #expect(eventually { one.inbox.now.reachable == [4] && four.inbox.now.reachable == [1] })
+        #expect(eventually { one.inbox.hasNote("is not a known member yet") })
         four.transport.send([heartbeat(4, 1, 1)])
         #expect(eventually { one.inbox.now.messages == [heartbeat(4, 1, 1)] })
         // The log has begun to arrive, but does not name the newcomer yet.

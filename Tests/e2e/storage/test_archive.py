@@ -273,7 +273,6 @@ def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_
     assert sorted(found) == [[b"common", b"first"], [b"common", b"second"]]
 
 
-@pytest.mark.long
 def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
     """It skipped the entries between the stand-in's last upload and its snapshot, although the stand-in still had them."""
     directory = tmp_path / "archive"
