@@ -27,11 +27,12 @@ struct Patient {
     }
 
     /// From now on, these users send so many requests a second from one address.
-    mutating func serve(_ users: [String: UInt64]) {
+    mutating func serve(_ users: [String: UInt64], prefixes: [String: UInt64] = [:]) {
         func entry(_ kind: LoadAccount.Kind, _ name: String, _ rate: UInt64) -> LoadAccounts.Entry {
             .init(kind: kind, name: Array(name.utf8), load: Load(requests: 2 * rate, bytes: 200 * rate))
         }
         sample.load = users.map { entry(.user, $0, $1) } + [entry(.address, "192.0.2.1", users.values.reduce(0, +))]
+        sample.load += prefixes.map { entry(.prefix, $0, $1) }
     }
 
     var failing: [String] { record.findings.map(\.check) }

@@ -71,9 +71,7 @@ import Testing
         patient.isAudited = true
         patient.run(seconds: 300)
         #expect(patient.failing.isEmpty)
-        patient.serve(["kubernetes": 3000, "o'hara": 9000])
-        patient.sample.load.append(
-            .init(kind: .prefix, name: Array("jobs/".utf8), load: Load(requests: 18000, bytes: 0)))
+        patient.serve(["kubernetes": 3000, "o'hara": 9000], prefixes: ["jobs/": 9000])
         patient.run(seconds: 12)
         let finding = try #require(patient.record.findings.first)
         #expect(finding.text.hasPrefix("The user o'hara floods the member with 9000 requests"))
