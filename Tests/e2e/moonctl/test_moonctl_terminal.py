@@ -11,6 +11,7 @@ import re
 import signal
 import stat
 import subprocess
+import termios
 
 import pytest
 import yaml
@@ -315,3 +316,13 @@ def test_contexts_added_at_once_all_stay(home):
         assert process.wait(20) == 0
     listed = moonctl("context", "list", env=home).stdout
     assert [name for name in names if name in listed] == names
+
+
+def test_the_echo_is_off_before_the_prompt_for_a_password_appears():
+    with Terminal(["sh", "-c", 'read -r start; exec "$0" --user ann get key', moonctl_binary()]) as terminal:
+        # While the terminal's output is suspended, moonctl cannot get past its prompt.
+        termios.tcflow(terminal.slave, termios.TCOOFF)
+        terminal.type("\n")
+        eventually(lambda: not termios.tcgetattr(terminal.slave)[3] & termios.ECHO)
+        termios.tcflow(terminal.slave, termios.TCOON)
+        terminal.wait_for("Password")

@@ -6,10 +6,11 @@ import MoonraftText
 enum Terminal {
     /// Asks on standard error, which is not redirected with the output, and reads one line without echo.
     static func askPassword(_ prompt: String) -> String {
+        // Before the prompt, because the terminal would show a quick reply, and this call would then discard it.
+        let isHidden = moonraft_terminal_hide_input() == 0
         var output = Output()
         output.errorText(prompt)
         output.flush()
-        let isHidden = moonraft_terminal_hide_input() == 0
         let line = readLine()
         if isHidden { moonraft_terminal_show_input() }
         output.error("")
