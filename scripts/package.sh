@@ -16,7 +16,7 @@ if [ "${1:-}" != --no-build ]; then scripts/build.sh --full; fi
 
 version="$(.build-full/release/moonraft version | sed -n '1s/^moonraft \([^,]*\),.*/\1/p')"
 architecture="$(dpkg --print-architecture)"
-# The same commit gives the same files.
+# The same commit with the same Package.resolved gives the same files.
 SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
 export SOURCE_DATE_EPOCH
 
