@@ -127,3 +127,8 @@ func putEntry(ofBytes count: Int) -> [UInt8] {
     let value = [UInt8](repeating: 0x76, count: count - Command.headerSize - 5)
     return Command.encode(kind: .put, body: [0x0A, 1, 0x6B, 0x12, UInt8(value.count)] + value)
 }
+
+extension Instant {
+    /// The time on the host's clock, this many seconds after its start.
+    static func second(_ seconds: Double) -> Instant { .distantPast + .milliseconds(Int(seconds * 1000 + 0.5)) }
+}

@@ -8,7 +8,7 @@ import MoonraftStateMachine
 
 extension Replica {
     func apply(_ entries: [Entry], now: Instant) {
-        let time = leaseClock.read(now)
+        let time = leases.time(at: now)
         let revokedBefore = statistics.leasesRevoked
         let termBefore = machine.appliedTerm
         let wasPending = machine.history.isPending
@@ -46,7 +46,7 @@ extension Replica {
         }
         // Revocations were applied, so there is room for the next ones.
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }
-        if !contestedLeases.isEmpty { expireContestedLeases(now: now) }
+        if leases.hasContested { expireContestedLeases(now: now) }
     }
 
     /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
@@ -110,8 +110,9 @@ extension Replica {
         }
         guard let queued else { return }
         guard let waiter = queued.proposal.waiter else {
-            let isContested = result.error == .conflict || result.error == .pluginsChanged
-            if isContested, let lease = Command.leaseOfScriptedExpiry(entry.data) { contestedLeases.append(lease) }
+            if let error = result.error, let lease = Command.leaseOfScriptedExpiry(entry.data) {
+                leases.revocationFailed(of: lease, with: error)
+            }
             return
         }
         reportTimes(queued, until: now)
@@ -201,6 +202,6 @@ extension Replica {
         }
         saveMembership()
         outgoingSnapshots.membersChanged(to: machine.members.map(\.id))
-        if hasLeft, removedAt == nil { removedAt = lastTick }
+        if hasLeft, removedAt == nil { removedAt = ticker.lastTick }
     }
 }

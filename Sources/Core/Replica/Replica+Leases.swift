@@ -7,9 +7,6 @@ import MoonraftBase
 import MoonraftStateMachine
 
 extension Replica {
-    /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.
-    private static let leasePause: Duration = .milliseconds(50)
-
     /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer, and only a
     /// member that serves clients gets their renewals.
     private var tendsLeases: Bool {
@@ -20,48 +17,34 @@ extension Replica {
     func takeOverLeases(_ now: Instant) {
         // If there are other voters, another leader may have renewed leases until a moment ago.
         let extend = raft.confState.voters.count > 1 ? configuration.electionTimeout : .zero
-        machine.promote(now: leaseClock.read(now), extendMilliseconds: extend.wholeMilliseconds)
+        machine.promote(now: leases.time(at: now), extendMilliseconds: extend.wholeMilliseconds)
     }
 
     /// Does the lease work that is due and schedules the next turn.
     func checkLeases(now: Instant) {
-        let time = leaseClock.read(now)
-        leaseWake = .distantFuture
-        guard tendsLeases else { return }
+        let time = leases.time(at: now)
+        guard tendsLeases else { return leases.wake(at: nil, now: now) }
         revokeExpiredLeases(now: now)
         machine.checkpointLeases(now: time) { proposeOwn([$0], now: now) }
-        if let next = machine.nextLeaseDeadline {
-            leaseWake = max(leaseClock.hostTime(of: next), now + Self.leasePause)
-        }
+        leases.wake(at: machine.nextLeaseDeadline, now: now)
     }
 
     /// Proposes revocations, up to the limit of those in progress.
     func revokeExpiredLeases(now: Instant) {
         guard tendsLeases else { return }
-        let expired = machine.expiredLeases(now: leaseClock.read(now), max: configuration.maxExpiredLeases)
-        if expired.isEmpty { return }
-        guard followedKeys.isEmpty || machine.featureLevel < .version06 else { return expire(expired, now: now) }
-        proposeOwn(expired.map { Command.leaseRevoke(id: $0, origin: .core) }, now: now)
+        let expired = machine.expiredLeases(now: leases.time(at: now), max: configuration.maxExpiredLeases)
+        if !expired.isEmpty { expire(expired, areContested: false, now: now) }
     }
 
-    /// Revokes expired leases while scripts follow keys (StateMachine/Additions/ScriptedExpiry.swift).
-    private func expire(_ leases: [Int64], areContested: Bool = false, now: Instant) {
-        var entries: [[UInt8]] = []
-        for id in leases {
-            switch machine.planExpiry(of: id, followedKeys, isContested: areContested, now: leaseClock.read(now)) {
-            case .propose(let entry): entries.append(entry)
-            case .runScripts(let followers, let milliseconds):
-                let lease = ExpiredLease(id: id, followers: followers, deadline: now + .milliseconds(milliseconds))
-                effects.expiredLeases.append(lease)
-            case nil: break
-            }
-        }
-        proposeOwn(entries, now: now)
+    private func expire(_ ids: [Int64], areContested: Bool, now: Instant) {
+        let expiry = leases.planExpiry(of: ids, areContested: areContested, in: machine, now: now)
+        effects.expiredLeases += expiry.scripted
+        proposeOwn(expiry.entries, now: now)
     }
 
     /// Plans again for the leases whose revocations have met other keys or other plugins than expected.
     func expireContestedLeases(now: Instant) {
-        if tendsLeases { expire(contestedLeases, areContested: true, now: now) }
-        contestedLeases = []
+        let contested = leases.takeContested()
+        if tendsLeases { expire(contested, areContested: true, now: now) }
     }
 }

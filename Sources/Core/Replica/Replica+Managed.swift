@@ -111,7 +111,7 @@ extension Replica {
     package var mayStop: Bool {
         guard let announced = management.stopAnnouncedAt else { return false }
         guard raft.confState.voters.contains(raft.id), !otherVoters.isEmpty else { return true }
-        guard lastTick >= announced + configuration.tickInterval * 2 else { return false }
+        guard ticker.lastTick >= announced + configuration.tickInterval * 2 else { return false }
         let rule = StopRule(
             others: otherVoters.map(stopping), position: management.wanted == nil ? 0 : position(of: raft.id) ?? .max,
             hasSeenFirstStop: management.hasSeenFirstStop)
@@ -124,7 +124,7 @@ extension Replica {
         if otherVoters.map(stopping).contains(where: { $0.isFirst && $0.isStopping }) {
             management.hasSeenFirstStop = true
         }
-        let stopped = otherVoters.filter { unreachable.contains($0) && participation.info(of: $0)?.isStopping == true }
+        let stopped = otherVoters.filter { !liveness.isConnected($0) && participation.info(of: $0)?.isStopping == true }
         announce { $0.stoppedVoters = stopped }
     }
 
@@ -137,7 +137,7 @@ extension Replica {
     private func stopping(_ id: MemberID) -> StopRule.Voter {
         let reported = participation.info(of: id)
         return StopRule.Voter(
-            isConnected: !unreachable.contains(id), isStopping: reported?.isStopping == true,
+            isConnected: liveness.isConnected(id), isStopping: reported?.isStopping == true,
             isFirst: position(of: id) == 0, wantedSize: reported?.wanted.size ?? 0)
     }
 }

@@ -124,9 +124,7 @@ extension Replica {
 
     /// Whether this member has heard from `id` within an election timeout.
     func isReachable(_ id: MemberID) -> Bool {
-        if id == raft.id { return true }
-        guard let heard = lastHeard.first(where: { $0.id == id }) else { return false }
-        return lastTick - heard.at < configuration.electionTimeout
+        id == raft.id || liveness.hasHeard(from: id, within: configuration.electionTimeout, now: ticker.lastTick)
     }
 
     // MARK: Leadership transfer

@@ -35,9 +35,9 @@ extension Replica {
     /// voter have nowhere else to go.
     var isStalled: Bool {
         let isBacklogFull = backend.pendingBytes > configuration.maxPendingBytes
-        guard let since = (isBacklogFull ? backend.committingSince : nil) ?? persistStarted.first?.at, !isSoleVoter
+        guard let since = (isBacklogFull ? backend.committingSince : nil) ?? ticker.persistingSince, !isSoleVoter
         else { return false }
-        return lastTick > since + configuration.requestTimeout
+        return ticker.lastTick > since + configuration.requestTimeout
     }
 
     var view: MemberView {
@@ -56,13 +56,14 @@ extension Replica {
     func beginBootstrapWait() {
         guard holdsNothing, raft.term <= RaftLog.bootstrap.snapshotTerm, raft.vote == 0, raft.confState.isVoter(raft.id)
         else { return }
-        participation.beginWait(for: machine.members, own: raft.id, hasMetCluster: false, configuration, now: lastTick)
+        participation.beginWait(
+            for: machine.members, own: raft.id, hasMetCluster: false, configuration, now: ticker.lastTick)
     }
 
     /// Gives a joining member the list of the cluster's members. Call it before the first input.
     package func join(_ members: [Member]) {
         guard holdsNothing, members.contains(where: { $0.id == raft.id && !$0.isLearner }) else { return }
-        participation.beginWait(for: members, own: raft.id, hasMetCluster: true, configuration, now: lastTick)
+        participation.beginWait(for: members, own: raft.id, hasMetCluster: true, configuration, now: ticker.lastTick)
     }
 
     func receivedHello(_ hello: PeerHello, now: Instant) {
@@ -124,14 +125,14 @@ extension Replica {
     // MARK: Other histories
 
     func isConnected(_ id: MemberID) -> Bool {
-        id == raft.id || (!unreachable.contains(id) && !participation.ignores(id) && raft.confState.contains(id))
+        id == raft.id || (liveness.isConnected(id) && !participation.ignores(id) && raft.confState.contains(id))
     }
 
     private var connectedVoters: Int { raft.confState.voters.count(where: isConnected) }
 
     private var hasLostQuorum: Bool {
         guard raft.leader == nil, !raft.confState.voters.isEmpty, !participation.isWaiting else { return false }
-        return lastTick > leadership.leaderlessSince + configuration.electionTimeout * Self.lostQuorumTimeouts
+        return ticker.lastTick > leadership.leaderlessSince + configuration.electionTimeout * Self.lostQuorumTimeouts
             && connectedVoters <= raft.confState.voters.count / 2
     }
 

@@ -43,7 +43,7 @@ extension Replica {
 
     private func isPresent(_ id: MemberID, _ now: Instant) -> Bool {
         if id == raft.id { return true }
-        guard !unreachable.contains(id), let heard = heard(id) else { return false }
-        return now - heard < configuration.electionTimeout * 2
+        return liveness.isConnected(id)
+            && liveness.hasHeard(from: id, within: configuration.electionTimeout * 2, now: now)
     }
 }

@@ -28,10 +28,10 @@ extension Replica {
         if raft.role == .leader {
             let space = findSpace(for: batch.lazy.map(\.proposal.entry), now: now)
             for position in space.postponed { waiting.parked.append(.proposal(batch[position])) }
-            if !space.postponed.isEmpty { waiting.rejection = (term: raft.term, until: nextTick) }
+            if !space.postponed.isEmpty { waiting.rejection = (term: raft.term, until: ticker.nextTick) }
             let fitting = space.admitted(of: batch)
             if !fitting.isEmpty, proposeHere(fitting) { quotaLedger.charge(space.cost, through: raft.lastIndex) }
-        } else if let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) {
+        } else if let leader = raft.leader, leader != raft.id, liveness.isConnected(leader) {
             forward(batch, to: leader)
         } else {
             for proposal in batch { waiting.parked.append(.proposal(proposal)) }
@@ -129,7 +129,7 @@ extension Replica {
     func reject(_ batch: [QueuedProposal], _ error: NodeError) {
         let isLate = error == .timedOut || error == .timedOutByLeaderFailure
         for queued in batch {
-            if isLate { reportTimes(queued, until: lastTick) }
+            if isLate { reportTimes(queued, until: ticker.lastTick) }
             if let waiter = queued.proposal.waiter { respond(waiter, .rejected(error)) }
         }
         // As in etcd, a request that never reached Raft does not count as a failed proposal.
@@ -176,7 +176,7 @@ extension Replica {
     /// Sends a question or a membership change to the leader, or parks it until there is a reachable one.
     func forward(_ body: PeerRequest.Body, as kind: PendingRequests.Tagged.Kind, since: Instant) {
         guard pendingRequests < configuration.maxPendingProposals else { return reject(kind, .tooManyRequests) }
-        guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
+        guard let leader = raft.leader, leader != raft.id, liveness.isConnected(leader) else {
             return waiting.park(kind, since: since)
         }
         waiting.add(requestNumber, kind, term: raft.term, since: since)
@@ -200,7 +200,7 @@ extension Replica {
             if case .rejected(.leaderChanged) = response.body, tagged.term == raft.term {
                 // The receiver is no longer the leader or is transferring leadership, and its successor is not known
                 // yet. Or it has postponed a write because of its quota.
-                waiting.rejection = (term: raft.term, until: nextTick)
+                waiting.rejection = (term: raft.term, until: ticker.nextTick)
             }
             switch (tagged.kind, response.body) {
             case (_, .rejected(.leaderChanged)):
@@ -223,7 +223,7 @@ extension Replica {
     func leaderFound(now: Instant) {
         if waiting.questionsTerm < raft.term { takeBackQuestions() }
         if waiting.parked.isEmpty || raft.transferTarget != nil { return }
-        if let leader = raft.leader, unreachable.contains(leader) { return }
+        if let leader = raft.leader, !liveness.isConnected(leader) { return }
         if waiting.rejection.term == raft.term, now < waiting.rejection.until { return }
         let parked = waiting.parked
         waiting.parked.removeAll()

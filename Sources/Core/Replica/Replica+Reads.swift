@@ -127,13 +127,13 @@ extension Replica {
             renew(id, requester, since: since, now: now)
         case .timeToLive(let id, let withKeys):
             let status = machine.leaseTimeToLive(
-                id, now: leaseClock.read(now), withKeys: withKeys)
+                id, now: leases.time(at: now), withKeys: withKeys)
             respond(requester, .leaseTimeToLive(status))
         }
     }
 
     private func renew(_ id: Int64, _ requester: RequestOrigin, since: Instant, now: Instant) {
-        switch machine.leaseRenew(id, now: leaseClock.read(now)) {
+        switch machine.leaseRenew(id, now: leases.time(at: now)) {
         case .renewed(let seconds):
             statistics.leasesRenewed &+= 1
             respond(requester, .leaseRenewed(timeToLiveSeconds: seconds))

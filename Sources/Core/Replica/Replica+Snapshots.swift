@@ -70,7 +70,7 @@ extension Replica {
         if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
             let isStalled = pace.waited(now: now) ?? .zero > configuration.electionTimeout
-            exempt = (raft.awaitedSnapshots { !isStalled && !unreachable.contains($0) }, raft.pressedSnapshots)
+            exempt = (raft.awaitedSnapshots { !isStalled && liveness.isConnected($0) }, raft.pressedSnapshots)
         }
         if let changed = outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }
     }

@@ -8,27 +8,17 @@ import MoonraftStateMachine
 extension Replica {
     /// Does everything that is due at `now`. May be called at any time and must be called at `nextWake`.
     package func tick(now: Instant) {
-        if now >= nextTick {
-            countTick(now)
-        } else if now >= leaseWake {
+        if let pause = ticker.tick(now: now) {
+            runTimers(after: pause, now: now)
+        } else if now >= leases.nextWake {
             checkLeases(now: now)
         }
         advanceBackend(now)
     }
 
-    private func countTick(_ now: Instant) {
-        // A pause (SIGSTOP, suspend, a stalled disk under the thread) counts as a single tick. Time in which this
-        // process did not run must not trigger an election.
-        let pause = now - lastTick
-        nextTick = now + configuration.tickInterval
-        lastTick = now
-        isCheckDue = true
+    private func runTimers(after pause: Duration, now: Instant) {
         if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
-        // A long apply has kept these batches from the disk, so that time does not count against the disk.
-        if pause > configuration.electionTimeout / 2 {
-            persistStarted = persistStarted.map { ($0.sequence, min(now, $0.at + pause)) }
-        }
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {
@@ -63,11 +53,10 @@ extension Replica {
             try? raft.transferLeadership(to: target)
         }
         guard raft.role == .leader, raft.confState.voters.count > 1,
-            let oldest = persistStarted.first,
-            now - oldest.at > configuration.electionTimeout
+            let since = ticker.persistingSince, now - since > configuration.electionTimeout
         else { return }
         statistics.stallResignations &+= 1
-        leadership.stalled = now - oldest.at
+        leadership.stalled = now - since
         raft.resign()
     }
 

@@ -36,18 +36,12 @@ package final class Replica {
     var readBatch: [ConfirmableRequest] = []
     var requestNumber: UInt64 = 1
     var readNumber: UInt64 = 1
-    /// For each run of another member: the last request number that was accepted, and its term.
-    var takenRequests: [UInt64: (number: UInt64, term: Term)] = [:]
-    /// This member may have been the leader in this term or an earlier one during a previous run, and does not know
-    /// which requests it accepted then. It does not respond to requests of those terms, because every rejection is
-    /// final.
-    var uncertainTerm: Term
     var changes = ChangeQueue()
-    /// Members that are currently unreachable.
-    var unreachable: [MemberID] = []
-    /// When each member was last heard from.
-    var lastHeard: [(id: MemberID, at: Instant)] = []
     var transfer: PendingTransfer?
+    var ticker: Ticker
+    var liveness = PeerLiveness()
+    var forwarded: ForwardedRequests
+    var leases: LeaseSchedule
     var participation: Participation
     /// When this member starts the first election of a new cluster; nil if it does not.
     var firstElectionAt: Instant?
@@ -63,30 +57,15 @@ package final class Replica {
     var reportedLag: [FollowerLag] = []
 
     // Times on the host's clock.
-    var nextTick: Instant
-    /// When the last tick was counted.
-    var lastTick: Instant
-    /// Whether a tick has passed since the invariants were checked.
-    var isCheckDue = false
     /// The wall clock in seconds since 1970, which the host sets before each turn. Without it entries get no times.
     package var wallClockSecond: Int64?
     /// The time of the last entry that this member has given one.
     var stampedSecond: Int64?
-    var leaseClock: LeaseClock
-    /// When leases need attention next; `.distantFuture` when nothing is planned.
-    var leaseWake = Instant.distantFuture
-
-    /// The keys whose end scripts must see.
-    var followedKeys: [FollowedKeys] = []
-    /// Expired leases whose revocations this batch of entries has rejected.
-    var contestedLeases: [Int64] = []
 
     // Leadership.
     var leadership: Leadership
     /// Whether this leader has applied an entry of its current term.
     package internal(set) var hasAppliedInTerm = false
-    /// Batches that the host has not reported as durable, with the time when each was handed out.
-    var persistStarted: [(sequence: UInt64, at: Instant)] = []
     var pace = CommitPacer()
     var publishAt: Instant = .distantPast
     var nextHistoryProposal: Instant = .distantPast
@@ -139,7 +118,7 @@ package final class Replica {
         self.member = member
         self.run = run
         self.configuration = configuration
-        uncertainTerm = raft.term
+        forwarded = ForwardedRequests(term: raft.term, maxRuns: configuration.maxKnownRuns)
         leadership = Leadership(now: now)
         reportedMembers = machine.members
         var peerInfo = peerInfo
@@ -152,9 +131,8 @@ package final class Replica {
         management.wanted = configuration.wantedMembers
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
-        nextTick = now + configuration.tickInterval
-        lastTick = now
-        leaseClock = LeaseClock(tickInterval: configuration.tickInterval, now: now)
+        ticker = Ticker(configuration, now: now)
+        leases = LeaseSchedule(tickInterval: configuration.tickInterval, now: now)
         autoCompactor = AutoCompactor(configuration.autoCompaction, now: now)
         quotaCompactor = QuotaCompactor(configuration.quotaCompaction)
         backend = BackendSchedule(releasedIndex: machine.appliedIndex)
@@ -200,7 +178,7 @@ package final class Replica {
         case .dryRun(let entry, let waiter): respond(waiter, .dryRun(installing == nil ? machine.dryRun(entry) : nil))
         case .leases(let user, let waiter): respond(waiter, .leases(machine.leaseIDs(for: user)))
         case .nextLeases(let limit, let waiter):
-            respond(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))
+            respond(waiter, .nextLeases(machine.nextLeases(limit, now: leases.time(at: now))))
         case .members(let waiter): respond(waiter, .members(machine.members))
         case .alarms(let waiter): respond(waiter, .alarms(Alarm.onTheWire(machine.alarms)))
         case .changeMembership(let changes, let waiter):
@@ -218,14 +196,12 @@ package final class Replica {
             raft.receiving(from: peer)
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
-            unreachable.removeAll { $0 == peer }
+            liveness.connected(peer)
             outgoingSnapshots.reconnected(peer)
             if peer == raft.leader { leaderFound(now: now) }
         case .unreachable(let peer):
-            if !unreachable.contains(peer) { unreachable.append(peer) }
-            if peer == raft.leader, let heard = heard(peer) { leadership.heardAt = heard }
-            // For membership changes, this peer no longer belongs to the working quorum.
-            lastHeard.removeAll { $0.id == peer }
+            if peer == raft.leader, let heard = liveness.lastHeard(from: peer) { leadership.heardAt = heard }
+            liveness.disconnected(peer)
             raft.reportUnreachable(peer)
         case .persisted(let sequence): persisted(sequence)
         case .backendCommitted(let pending): backendCommitted(pending, now: now)
@@ -239,7 +215,7 @@ package final class Replica {
         case .historyHashed(let job, let hash): historyHashed(job, hash: hash)
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: foundNoDamage(now)
-        case .followedKeys(let keys): followedKeys = keys
+        case .followedKeys(let keys): leases.follow(keys)
         case .wantedMembers(let wanted): want(wanted)
         case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)
@@ -272,14 +248,8 @@ package final class Replica {
     }
 
     private func noteHeard(_ peer: MemberID, _ now: Instant) {
-        if let position = lastHeard.firstIndex(where: { $0.id == peer }) {
-            lastHeard[position].at = now
-        } else if machine.members.contains(where: { $0.id == peer }) {
-            lastHeard.append((peer, now))
-        }
+        liveness.received(from: peer, isMember: machine.members.contains { $0.id == peer }, now: now)
     }
-
-    func heard(_ peer: MemberID) -> Instant? { lastHeard.first { $0.id == peer }?.at }
 
     func step(_ message: Message) {
         let term = raft.term
@@ -295,7 +265,7 @@ package final class Replica {
 
     private func persisted(_ sequence: UInt64) {
         raft.persisted(through: sequence)
-        persistStarted.removeAll { $0.sequence <= sequence }
+        ticker.persisted(through: sequence)
         installing?.persisted(through: sequence)
     }
 
@@ -312,8 +282,8 @@ package final class Replica {
         if installing != nil { installWhenReady() }
         if outgoingSnapshots.isOwing { copyWhenReady(now: now) }
         if !defragmentation.waiting.isEmpty { defragmentWhenReady(now) }
-        if isCheckDue, !raft.hasReady {
-            isCheckDue = false
+        if ticker.isCheckDue, !raft.hasReady {
+            ticker.invariantsChecked()
             checkInvariants()
         }
         // Swap instead of copying: a copy costs a reference count for each array.
@@ -339,7 +309,7 @@ package final class Replica {
             }
         }
         if let batch = ready.persist {
-            persistStarted.append((batch.sequence, now))
+            ticker.beginPersisting(batch.sequence, now: now)
             if raft.role == .leader, let last = batch.entries.last { pace.handedOut(last.index, now: now) }
             if let snapshot = batch.snapshot {
                 precondition(installing != nil, "a marker for \(snapshot.index) without its snapshot")
@@ -360,7 +330,7 @@ package final class Replica {
         effects.softState = soft
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
-            electionTimeout: configuration.electionTimeout, heard: heard, name: name)
+            electionTimeout: configuration.electionTimeout, heard: liveness.lastHeard, name: name)
         health.leaderChanged()
         repairRequests = RepairRequests()
         hashComparison.leaderChanged()
@@ -438,5 +408,5 @@ extension Replica {
     }
 
     /// When `tick` must be called next.
-    package var nextWake: Instant { min(nextTick, leaseWake, backendWake) }
+    package var nextWake: Instant { min(ticker.nextTick, leases.nextWake, backendWake) }
 }

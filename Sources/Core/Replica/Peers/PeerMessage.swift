@@ -47,6 +47,9 @@ package struct PeerRequest: Sendable, Equatable {
     package var number: UInt64
     package var body: Body
 
+    /// How many request numbers it uses.
+    var count: UInt64 { if case .propose(let entries) = body { UInt64(entries.count) } else { 1 } }
+
     package enum Body: Sendable, Equatable {
         /// Encoded commands, each with the tag (run, number + position).
         case propose([[UInt8]])

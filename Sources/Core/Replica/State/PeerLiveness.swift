@@ -1,0 +1,36 @@
+import MoonraftBase
+import MoonraftRaftCore
+
+/// Which peers the transport can reach, and when each was last heard from. A cluster is small, so arrays are faster than
+/// dictionaries here.
+struct PeerLiveness {
+    private var unreachable: [MemberID] = []
+    private var heard: [(peer: MemberID, at: Instant)] = []
+
+    /// A peer counts as connected until the transport reports a failure.
+    func isConnected(_ peer: MemberID) -> Bool { !unreachable.contains(peer) }
+
+    /// Nil if nothing has arrived from the peer since its connection last failed.
+    func lastHeard(from peer: MemberID) -> Instant? { heard.first { $0.peer == peer }?.at }
+
+    func hasHeard(from peer: MemberID, within limit: Duration, now: Instant) -> Bool {
+        lastHeard(from: peer).map { now - $0 < limit } ?? false
+    }
+
+    /// - Parameter isMember: only members are recorded, so unknown senders cannot fill the table.
+    mutating func received(from peer: MemberID, isMember: @autoclosure () -> Bool, now: Instant) {
+        if let position = heard.firstIndex(where: { $0.peer == peer }) {
+            heard[position].at = now
+        } else if isMember() {
+            heard.append((peer, now))
+        }
+    }
+
+    mutating func connected(_ peer: MemberID) { unreachable.removeAll { $0 == peer } }
+
+    mutating func disconnected(_ peer: MemberID) {
+        if isConnected(peer) { unreachable.append(peer) }
+        // For membership changes, this peer no longer belongs to the working quorum.
+        heard.removeAll { $0.peer == peer }
+    }
+}
