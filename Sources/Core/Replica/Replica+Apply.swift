@@ -57,12 +57,13 @@ extension Replica {
         precondition(
             entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
             "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")
-        if entry.term > waiting.appliedTerm { laterTermApplied(entry.term) }
+        proposals.willApply(term: entry.term)
         switch entry.kind {
         case .normal:
+            let tag = EntryTag(command: entry.data)
             // An entry without a command also advances the applied index.
             let result = machine.apply(
-                index: entry.index, term: entry.term, data: entry.data, now: time, isAwaited: mayBeAwaited(entry))
+                index: entry.index, term: entry.term, data: entry.data, now: time, isAwaited: proposals.mayAwait(tag))
             if machine.hasReadDamage, !isSoleVoter { return false }
             if case .featureLevelUnsupported(let number) = result.effect {
                 effects.fatal = UnsupportedFeatureLevel(number: number).description
@@ -70,7 +71,7 @@ extension Replica {
             }
             if machine.hasFailedOnDamage { failedOnDamage(entry) }
             if entry.index == hashReporter.awaitedIndex { reportHash() }
-            let queued = takeProposal(entry)
+            let queued = proposals.takeProposal(index: entry.index, term: entry.term, tag: tag)
             if entry.data.isEmpty { return true }
             note(result)
             respond(queued, entry, result, now)
@@ -82,22 +83,6 @@ extension Replica {
             if entry.index == hashReporter.awaitedIndex { reportHash() }
         }
         return true
-    }
-
-    /// Whether the entry may be a proposal of this member. A forwarded one has the tag of its member; a leader's has none.
-    private func mayBeAwaited(_ entry: Entry) -> Bool {
-        EntryTag(command: entry.data).map { $0.run == run } ?? (waiting.entries.count + waiting.uncertain.count > 0)
-    }
-
-    /// The proposal of this member that became this entry.
-    private func takeProposal(_ entry: Entry) -> QueuedProposal? {
-        let own = takeOwn(entry)
-        if let tag = EntryTag(command: entry.data), tag.run == run,
-            case .proposal(let forwarded)? = waiting.take(tag.number)?.kind
-        {
-            return forwarded
-        }
-        return own
     }
 
     private func respond(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: Instant) {
@@ -122,17 +107,6 @@ extension Replica {
         } else {
             respond(waiter, outcome)
         }
-    }
-
-    /// The proposal from this member's own leadership, current or past, that became this entry.
-    private func takeOwn(_ entry: Entry) -> QueuedProposal? {
-        // Collect first: `proposeAgain` must not change the queue while `take` runs.
-        var lost: [QueuedProposal] = []
-        let own = waiting.entries.take(index: entry.index, term: entry.term) { lost.append($0) }
-        for queued in lost { proposeAgain(queued) }
-        if let own { return own }
-        if waiting.uncertain.isEmpty { return nil }
-        return waiting.takeUncertain(index: entry.index, term: entry.term)
     }
 
     private func note(_ result: ApplyResult) {
@@ -168,15 +142,11 @@ extension Replica {
         // The next queued change may be proposed.
         changes.isDue = true
         backend.applied(bytes: 0)
-        _ = takeOwn(entry)
+        let requester = proposals.takeChange(index: entry.index, term: entry.term, tag: logged.tag)
         if isInForce { membershipChanged() }
         if logged.list != nil {
             effects.applied.append(
                 AppliedEntry(index: entry.index, term: entry.term, result: result))
-        }
-        var requester: (any ResponseWaiter)?
-        if let tag = logged.tag, tag.run == run, case .changes(_, let waiter)? = waiting.take(tag.number)?.kind {
-            requester = waiter
         }
         if isInForce, let list = logged.list {
             let client = requester?.requester.map(Requester.client) ?? .remoteClient

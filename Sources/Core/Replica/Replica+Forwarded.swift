@@ -38,8 +38,8 @@ extension Replica {
                 return reject(request, .requestTooLarge)
             }
         }
-        // The sender proposes them again, and finds the obstacle itself once it knows as much as this leader.
-        guard entries.allSatisfy({ obstacle(to: $0) == nil }) else {
+        // The sender proposes them again, and rejects them itself once it knows as much as this leader.
+        guard entries.allSatisfy({ rejection(of: $0) == nil }) else {
             return reject(request, .leaderChanged)
         }
         guard backend.pendingBytes <= configuration.maxPendingBytes else {

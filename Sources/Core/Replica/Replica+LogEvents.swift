@@ -93,7 +93,7 @@ extension Replica {
         queued.proposal.waiter?.finished(
             FinishedProposal(
                 entry: queued.proposal.entry, since: queued.since, until: max(until, queued.since),
-                lackedLeader: raft.leader == nil || waiting.leaderLostAt > queued.since))
+                lackedLeader: raft.leader == nil || proposals.hasLostLeader(since: queued.since)))
     }
 
     private func requester(of entry: Entry, _ waiter: (any ResponseWaiter)?) -> Requester {

@@ -24,7 +24,7 @@ extension Replica {
         guard case .local(let waiter) = requester else {
             return respond(requester, .rejected(.leaderChanged))
         }
-        forward(.changeMembership(encoded), as: .changes(changes, waiter), since: since)
+        forward(.changeMembership(encoded), as: .changes(changes, waiter, since: since))
     }
 
     /// Proposes queued changes until one of them has to wait.
@@ -56,17 +56,14 @@ extension Replica {
         guard let encoded = next.list.encoded else { return true }
         let tag: EntryTag
         switch next.requester {
-        case .local: tag = EntryTag(run: run, number: requestNumber)
+        case .local: tag = proposals.nextTag
         case .peer(_, let run, let number): tag = EntryTag(run: run, number: number)
         }
         let change = ConfigChange(next.list.steps, context: tag.bytes + encoded)
         do throws(ProposalError) {
             _ = try raft.proposeConfigChange(change)
             if case .local(let waiter) = next.requester {
-                waiting.add(
-                    requestNumber, .changes(next.list.changes, waiter), term: raft.term,
-                    since: next.since)
-                requestNumber += 1
+                proposals.track(.changes(next.list.changes, waiter, since: next.since), term: raft.term)
             }
             return true
         } catch {
@@ -88,7 +85,7 @@ extension Replica {
         for queued in changes.removeAll() {
             switch queued.requester {
             case .local(let waiter):
-                waiting.parked.append(.changes(queued.list.changes, waiter, since: queued.since))
+                proposals.park(.changes(queued.list.changes, waiter, since: queued.since))
             case .peer: respond(queued.requester, .rejected(.leaderChanged))
             }
         }

@@ -1,7 +1,5 @@
 // Linearizable reads and lease renewals. Both need a proof that this member was still the leader after the request
-// arrived (thesis 6.4). One read index request is in flight at a time, and everything that arrives meanwhile shares the
-// next one. Under load this gives few large rounds; one request per turn cost a cluster twice the CPU per read. etcd
-// does the same (server/etcdserver, linearizableReadLoop).
+// arrived (`ReadIndexQueue`).
 //
 // The leader renews leases by its own clock, not through the log. A leader that has been replaced without noticing
 // must not do that (etcd issues 14758 and 20590). Each renewal is therefore confirmed like a read, and counts from
@@ -13,29 +11,20 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    /// Whether requests wait for a confirmation and none is in flight.
-    var hasReadsToConfirm: Bool { !readBatch.isEmpty && waiting.confirming.isEmpty }
-
     func read(_ waiter: any ResponseWaiter, now: Instant) {
-        guard readBatch.count < configuration.maxPendingReads else {
+        guard reads.queuedCount < configuration.maxPendingReads else {
             return respond(waiter, .rejected(.tooManyRequests))
         }
-        readBatch.append(ConfirmableRequest(.read(waiter), since: now))
+        reads.enqueue(ConfirmableRequest(.read(waiter), since: now))
     }
 
     /// Starts one confirmation for all collected requests.
     func confirm(now: Instant) {
-        let batch = readBatch
-        readBatch.removeAll(keepingCapacity: true)
-        guard waiting.confirming.count < configuration.maxPendingProposals else {
-            return reject(batch, .tooManyRequests)
-        }
-        let context = readNumber
-        readNumber &+= 1
+        let context = reads.beginRound()
         do throws(ReadIndexError) {
             try raft.readIndex(context: context)
-            waiting.confirming.append((context, batch))
         } catch {
+            let batch = reads.abandon(context)
             switch error {
             case .noLeader:
                 if pendingRequests + batch.count > configuration.maxPendingProposals {
@@ -50,16 +39,17 @@ extension Replica {
 
     private func park(_ item: ConfirmableRequest) {
         switch item.kind {
-        case .read: waiting.parked.append(.read(item))
-        case .question(let question, .local(let waiter)):
-            waiting.parked.append(.question(question, waiter, since: item.since))
-        case .question(_, let requester): respond(requester, .rejected(.leaderChanged))
+        case .read(let waiter): proposals.park(.read(waiter, since: item.since))
+        case .query(let query, .local(let waiter)):
+            proposals.park(.query(query, waiter, since: item.since))
+        case .query(_, let requester): respond(requester, .rejected(.leaderChanged))
         }
     }
 
     /// Handles a confirmation that ended because the leader changed.
     func abandon(_ context: UInt64) {
-        guard let batch = waiting.takeConfirming(context) else { return }
+        let batch = reads.abandon(context)
+        if batch.isEmpty { return }
         statistics.failedReads &+= 1
         // Nothing has been done for these requests yet, so they can go to the next leader.
         for item in batch { park(item) }
@@ -72,19 +62,14 @@ extension Replica {
 
     /// Serves the confirmed reads whose index has been applied.
     func serveReads(now: Instant) {
-        let applied = machine.appliedIndex
-        guard installing == nil, waitingReads.contains(where: { $0.index <= applied }) else { return }
-        let ready = waitingReads.filter { $0.index <= applied }
-        waitingReads.removeAll { $0.index <= applied }
-        for state in ready {
-            guard let batch = waiting.takeConfirming(state.context) else { continue }
-            if let oldest = batch.first { outgoingSnapshots.observe(now - oldest.since) }
-            for item in batch {
-                switch item.kind {
-                case .read(let waiter): respond(waiter, .readReady(term: raft.term))
-                case .question(let question, let requester):
-                    confirmed(question, requester, since: item.since, now: now)
-                }
+        guard installing == nil else { return }
+        let batch = reads.takeReadable(appliedIndex: machine.appliedIndex)
+        if let oldest = batch.first { outgoingSnapshots.observe(now - oldest.since) }
+        for item in batch {
+            switch item.kind {
+            case .read(let waiter): respond(waiter, .readReady(term: raft.term))
+            case .query(let query, let requester):
+                confirmed(query, requester, since: item.since, now: now)
             }
         }
     }
@@ -92,36 +77,36 @@ extension Replica {
     // MARK: Leases
 
     /// Sends the request to the leader. If this member is the leader, it responds after a confirmation.
-    func ask(_ question: LeaderQuery, _ requester: RequestOrigin, since: Instant) {
+    func ask(_ query: LeaderQuery, _ requester: RequestOrigin, since: Instant) {
         if raft.role == .leader {
-            readBatch.append(ConfirmableRequest(.question(question, requester), since: since))
+            reads.enqueue(ConfirmableRequest(.query(query, requester), since: since))
             return
         }
         guard case .local(let waiter) = requester else {
             return respond(requester, .rejected(.leaderChanged))
         }
         let body: PeerRequest.Body =
-            switch question {
+            switch query {
             case .renew(let id): .renewLease(id)
             case .timeToLive(let id, let withKeys): .leaseTimeToLive(id, withKeys: withKeys)
             }
-        forward(body, as: .question(question, waiter), since: since)
+        forward(body, as: .query(query, waiter, since: since))
     }
 
     private func confirmed(
-        _ question: LeaderQuery, _ requester: RequestOrigin, since: Instant, now: Instant
+        _ query: LeaderQuery, _ requester: RequestOrigin, since: Instant, now: Instant
     ) {
         guard raft.role == .leader, hasAppliedInTerm else {
             // This member lost leadership while the request waited. Nothing has been done for it yet, so ask the next
             // leader.
-            return ask(question, requester, since: since)
+            return ask(query, requester, since: since)
         }
-        switch question {
+        switch query {
         case .renew(let id):
             // A new leader starts to count leases one election timeout late (`promote`). That covers a confirmation
             // that took less than half an election timeout.
             if now - since > configuration.electionTimeout / 2, !canReadWithoutRound {
-                readBatch.append(ConfirmableRequest(.question(question, requester), since: now))
+                reads.enqueue(ConfirmableRequest(.query(query, requester), since: now))
                 return
             }
             renew(id, requester, since: since, now: now)

@@ -129,21 +129,9 @@ extension Replica {
         statistics.snapshotsInstalled &+= 1
         stateReplaced(now)
         effects.restoredRevision = machine.store.currentRevision
-        // Entries covered by the snapshot will not be applied here, so their waiters cannot learn the outcome.
-        var unseen: [QueuedProposal] = []
-        waiting.entries.removeAll { unseen.append($0.proposal) }
-        unseen += waiting.uncertain.map(\.proposal)
-        waiting.uncertain.removeAll()
-        for tagged in waiting.takeTagged(before: .max, where: { !$0.isQuestion }) {
-            switch tagged.kind {
-            case .proposal(let queued): unseen.append(queued)
-            // Proposing it again would fail, for example because the member exists already.
-            case .changes(_, let waiter): respond(waiter, .rejected(.timedOutByLeaderFailure))
-            case .question: break
-            }
+        for request in proposals.snapshotInstalled(term: installing.metadata.term) {
+            reject(request, .timedOutByLeaderFailure)
         }
-        reject(unseen, .timedOutByLeaderFailure)
-        waiting.appliedTerm = max(waiting.appliedTerm, installing.metadata.term)
         for pending in backend.compactionWaiters { effects.responses.append(pending) }
         backend.compactionWaiters.removeAll()
         membershipChanged()

@@ -68,71 +68,33 @@ extension Replica {
         let deadline = now - allowed
         // As in etcd, the error depends on whether a leader was lost while the request waited
         // (server/etcdserver/v3_server.go, parseProposeCtxErr).
-        let error: NodeError = waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
-        var expired: [QueuedProposal] = []
-        waiting.entries.expire(before: deadline) { expired.append($0) }
-        reject(expired, error)
-        if waiting.uncertain.contains(where: { $0.proposal.since < deadline }) {
-            let uncertain = waiting.uncertain
-            waiting.uncertain = uncertain.filter { $0.proposal.since >= deadline }
-            for slot in uncertain where slot.proposal.since < deadline {
-                reject([slot.proposal], error)
-            }
-        }
-        while let number = waiting.taggedOrder.first {
-            if let tagged = waiting.tagged[number] {
-                if tagged.since >= deadline { break }
-                _ = waiting.take(number)
-                reject(tagged.kind, error)
-            }
-            waiting.taggedOrder.removeFirst()
-        }
-        while let (context, batch) = waiting.confirming.first, let since = batch.first?.since,
-            since < deadline
-        {
-            _ = waiting.takeConfirming(context)
-            statistics.slowReads &+= 1
-            for item in batch { reject(item, error) }
-        }
-        if let oldest = readBatch.first, oldest.since < deadline {
-            let batch = readBatch
-            readBatch = batch.filter { $0.since >= deadline }
-            for item in batch where item.since < deadline { reject(item, error) }
-        }
-        if waiting.parked.contains(where: { $0.since < deadline }) {
-            let parked = waiting.parked
-            waiting.parked = parked.filter { $0.since >= deadline }
-            // Without a leader, all reads that would have shared a round expire together and count once.
-            if parked.contains(where: { $0.isRead && $0.since < deadline }) { statistics.slowReads &+= 1 }
-            for item in parked where item.since < deadline { reject(item, error) }
-        }
+        let error: NodeError = proposals.hasLostLeader(since: deadline) ? .timedOutByLeaderFailure : .timedOut
+        for request in proposals.expireInFlight(before: deadline) { reject(request, error) }
+        let unconfirmed = reads.expire(before: deadline)
+        if !unconfirmed.round.isEmpty { statistics.slowReads &+= 1 }
+        for request in unconfirmed.round + unconfirmed.queued { reject(request, error) }
+        let parked = proposals.expireParked(before: deadline)
+        // Without a leader, all reads that would have shared a round expire together and count once.
+        if parked.contains(where: \.isRead) { statistics.slowReads &+= 1 }
+        for request in parked { reject(request, error) }
         while let first = changes.first, first.since < deadline {
             changes.removeFirst()
             respond(first.requester, .rejected(error))
         }
     }
 
-    func reject(_ kind: PendingRequests.Tagged.Kind, _ error: NodeError) {
-        switch kind {
-        case .proposal(let queued): reject([queued], error)
-        case .question(_, let waiter), .changes(_, let waiter):
-            respond(waiter, .rejected(error))
-        }
-    }
-
     func reject(_ item: ConfirmableRequest, _ error: NodeError) {
         switch item.kind {
         case .read(let waiter): respond(waiter, .rejected(error))
-        case .question(_, let requester):
+        case .query(_, let requester):
             respond(requester, .rejected(error))
         }
     }
 
-    private func reject(_ item: ParkedRequest, _ error: NodeError) {
+    func reject(_ item: WaitingRequest, _ error: NodeError) {
         switch item {
         case .proposal(let queued): reject([queued], error)
-        case .read(let read): reject(read, error)
-        case .question(_, let waiter, _), .changes(_, let waiter, _):
+        case .read(let waiter, _), .query(_, let waiter, _), .changes(_, let waiter, _):
             respond(waiter, .rejected(error))
         }
     }
@@ -181,7 +143,7 @@ extension Replica {
         var published = known
         published.name = member.name
         published.clientURLs = member.clientURLs
-        proposals.append(
+        proposals.enqueue(
             QueuedProposal(
                 proposal: Proposal(entry: Command.memberUpdate(published), waiter: nil), since: now))
     }
@@ -209,20 +171,10 @@ extension Replica {
 
     /// Rejects all waiting requests except those for a defragmentation.
     func rejectRequests(_ error: NodeError) {
-        reject(proposals, error)
-        proposals.removeAll()
-        waiting.entries.removeAll { reject([$0.proposal], error) }
-        reject(waiting.uncertain.map(\.proposal), error)
-        waiting.uncertain.removeAll()
-        for number in waiting.tagged.keys.sorted() {
-            if let tagged = waiting.take(number) { reject(tagged.kind, error) }
-        }
-        let confirming = waiting.confirming.flatMap(\.batch) + readBatch
-        waiting.confirming.removeAll()
-        readBatch.removeAll()
-        for item in confirming { reject(item, error) }
-        for item in waiting.parked { reject(item, error) }
-        waiting.parked.removeAll()
+        reject(proposals.takeQueued(), error)
+        for request in proposals.takeInFlight() { reject(request, error) }
+        for request in reads.takeAll() { reject(request, error) }
+        for request in proposals.takeParked() { reject(request, error) }
         for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
         if let transfer { respond(transfer.waiter, .rejected(error)) }
         transfer = nil

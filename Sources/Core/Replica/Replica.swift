@@ -29,19 +29,14 @@ package final class Replica {
     package internal(set) var statistics = ReplicaStatistics()
 
     // Requests.
-    var waiting = PendingRequests()
-    /// Commands of this turn, proposed or forwarded as one batch.
-    var proposals: [QueuedProposal] = []
-    /// Reads and renewals that will share the next read index request.
-    var readBatch: [ConfirmableRequest] = []
-    var requestNumber: UInt64 = 1
-    var readNumber: UInt64 = 1
     var changes = ChangeQueue()
     var transfer: PendingTransfer?
     var ticker: Ticker
     var liveness = PeerLiveness()
     var forwarded: ForwardedRequests
     var leases: LeaseSchedule
+    var proposals: ProposalTracker
+    var reads = ReadIndexQueue()
     var participation: Participation
     /// When this member starts the first election of a new cluster; nil if it does not.
     var firstElectionAt: Instant?
@@ -78,8 +73,6 @@ package final class Replica {
     var autoCompactor: AutoCompactor
     var quotaCompactor: QuotaCompactor
     var quotaLedger = QuotaLedger()
-    /// Confirmed reads whose index is not applied yet, ascending by index.
-    var waitingReads: [ReadState] = []
 
     // Backend.
     var backend: BackendSchedule
@@ -119,6 +112,7 @@ package final class Replica {
         self.run = run
         self.configuration = configuration
         forwarded = ForwardedRequests(term: raft.term, maxRuns: configuration.maxKnownRuns)
+        proposals = ProposalTracker(run: run, appliedTerm: machine.appliedTerm)
         leadership = Leadership(now: now)
         reportedMembers = machine.members
         var peerInfo = peerInfo
@@ -147,7 +141,6 @@ package final class Replica {
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        waiting.appliedTerm = machine.appliedTerm
         if hasLeft { removedAt = now }
         beginBootstrapWait()
         if machine.appliedIndex == raft.appliedIndex { saveMembership() }
@@ -165,7 +158,7 @@ package final class Replica {
         switch input {
         case .propose(let proposal):
             statistics.proposedBytes &+= UInt64(proposal.entry.count)
-            proposals.append(QueuedProposal(proposal: proposal, since: now))
+            proposals.enqueue(QueuedProposal(proposal: proposal, since: now))
         case .read(let waiter): read(waiter, now: now)
         case .leaseRenew(let id, let waiter):
             ask(.renew(id), .local(waiter), since: now)
@@ -273,8 +266,8 @@ package final class Replica {
 
     /// Applies what is committed and returns all pending effects. Call it until `hasEffects` is false.
     package func takeEffects(now: Instant) -> Effects {
-        if !proposals.isEmpty { propose(now: now) }
-        if hasReadsToConfirm { confirm(now: now) }
+        if proposals.hasQueued { propose(now: now) }
+        if reads.isRoundDue { confirm(now: now) }
         if !changes.isEmpty { proposeChanges() }
         raft.gathersEntries = pace.isQuick(
             commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
@@ -294,7 +287,7 @@ package final class Replica {
 
     /// Whether `takeEffects` would return anything.
     package var hasEffects: Bool {
-        raft.hasReady || !proposals.isEmpty || hasReadsToConfirm || effects.hasAny
+        raft.hasReady || proposals.hasQueued || reads.isRoundDue || effects.hasAny
             || mayInstall || mayCopy || mayDefragment || (changes.isDue && !changes.isEmpty)
     }
 
@@ -319,11 +312,9 @@ package final class Replica {
         }
         if !ready.committed.isEmpty { apply(ready.committed, now: now) }
         for context in ready.abandonedReads { abandon(context) }
-        if raft.leader != nil, !waiting.parked.isEmpty { leaderFound(now: now) }
-        if !ready.readStates.isEmpty || !waitingReads.isEmpty {
-            waitingReads.append(contentsOf: ready.readStates)
-            serveReads(now: now)
-        }
+        if raft.leader != nil, proposals.hasParked { leaderFound(now: now) }
+        for state in ready.readStates { reads.confirm(state) }
+        if reads.isRoundConfirmed { serveReads(now: now) }
     }
 
     private func roleChanged(_ soft: SoftState, now: Instant) {
@@ -352,7 +343,7 @@ package final class Replica {
             respond(transfer.waiter, .leadershipTransferred)
             self.transfer = nil
         }
-        if soft.leader == nil { waiting.leaderLostAt = now } else { leaderFound(now: now) }
+        if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }
         guard stopDeadline != nil, soft.role != .leader else { return }
         effects.isStopped = true
         // The last member of a cluster that is being stopped has no majority, and that is no error.
@@ -381,10 +372,7 @@ extension Replica {
     }
 
     /// Requests that wait for an entry, for a leader or for the leader's response.
-    package var pendingRequests: Int {
-        waiting.entries.count + waiting.uncertain.count + waiting.tagged.count
-            + waiting.parked.count
-    }
+    package var pendingRequests: Int { proposals.count }
 
     /// Whether reads may be served from the applied state without a round. This holds when this member is the only
     /// voter, is the leader, and has applied an entry of its term. No other member can then have acknowledged a write,

@@ -1,0 +1,257 @@
+import DequeModule
+import MoonraftBase
+import MoonraftRaftCore
+
+/// Follows the requests of this member from their arrival to their outcome. Each is in exactly one of five places:
+/// `queued`, `appended`, `uncertain`, `tagged` or `parked`. The caller must respond to every request that it takes out.
+///
+/// A command is appended by one leader in one term. It is proposed again only when its first entry can never be
+/// applied; otherwise it could take effect twice. There are three proofs of that:
+/// - The leader says that it did not append the command.
+/// - Another entry is applied at the same index.
+/// - An entry of a later term is applied here. The later leader's log held every committed entry of earlier terms
+///   before its own first entry (leader completeness, thesis 3.6.3), so an earlier entry that has not been applied
+///   by now never will be.
+///
+/// Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
+struct ProposalTracker {
+    /// Commands of this turn, to be proposed or forwarded as one batch.
+    private var queued: [QueuedProposal] = []
+    /// This leader's own proposals, by index.
+    private var appended = WaiterQueue()
+    /// Proposals of an earlier leadership of this member. This log now has another entry at their index, but another member
+    /// may still hold and commit theirs.
+    private var uncertain: [WaiterQueue.Slot] = []
+    /// Requests that were sent to the leader of a term, and membership changes in progress, by their number in this run.
+    private var tagged: [UInt64: (request: WaitingRequest, term: Term)] = [:]
+    /// The same numbers in ascending order, to find the oldest. Numbers that are no longer in `tagged` are skipped.
+    private var taggedOrder: Deque<UInt64> = []
+    /// Requests that wait for a leader, in order of arrival.
+    private var parked: [WaitingRequest] = []
+
+    /// The tag that ``track(_:term:)`` gives to the next request.
+    private(set) var nextTag: EntryTag
+    /// The term of the last applied entry.
+    private var appliedTerm: Term
+    /// The last term in which queries to earlier leaders were withdrawn.
+    private var queriesTerm: Term = 0
+    private var leaderLostAt: Instant = .distantPast
+    private var backoff: (term: Term, until: Instant) = (0, .distantPast)
+
+    init(run: UInt64, appliedTerm: Term) {
+        nextTag = EntryTag(run: run, number: 1)
+        self.appliedTerm = appliedTerm
+    }
+
+    /// Requests that wait for an entry, for a leader or for the leader's response.
+    @inline(__always) var count: Int { appended.count + uncertain.count + tagged.count + parked.count }
+
+    // MARK: On the way to the log
+
+    var hasQueued: Bool { !queued.isEmpty }
+
+    mutating func enqueue(_ proposal: QueuedProposal) { queued.append(proposal) }
+
+    mutating func takeQueued() -> [QueuedProposal] {
+        defer { queued.removeAll(keepingCapacity: true) }
+        return queued
+    }
+
+    /// Records the entries that this leader has appended for its own proposals.
+    mutating func track(_ batch: [QueuedProposal], at indexes: Range<LogIndex>, term: Term) {
+        assert(batch.count == indexes.count, "\(batch.count) proposals have become the entries \(indexes)")
+        assert(term >= appliedTerm, "a leader of term \(term) has applied term \(appliedTerm)")
+        var index = indexes.lowerBound
+        if appended.lastIndex >= index {
+            var replaced: [WaiterQueue.Slot] = []
+            appended.removeLast(from: index) { replaced.append($0) }
+            uncertain += replaced.reversed()
+        }
+        for proposal in batch {
+            appended.append(index: index, term: term, proposal)
+            index += 1
+        }
+    }
+
+    /// Records a request that the leader of `term` gets with the returned tag.
+    @discardableResult
+    mutating func track(_ request: WaitingRequest, term: Term) -> EntryTag {
+        assert(!request.isRead, "request \(nextTag.number) is a read, which only Raft forwards")
+        defer { nextTag.number += 1 }
+        tagged[nextTag.number] = (request, term)
+        taggedOrder.append(nextTag.number)
+        return nextTag
+    }
+
+    /// Handles a leader's response, and returns the requests that it completes.
+    ///
+    /// - Parameter retryAt: when the leader of `term` may get a request again that it has returned.
+    mutating func receive(_ response: PeerResponse, term: Term, retryAt: Instant) -> [WaitingRequest] {
+        var completed: [WaitingRequest] = []
+        for number in openNumbers(of: response) {
+            guard let sent = tagged.removeValue(forKey: number) else { continue }
+            switch (sent.request, response.body) {
+            case (_, .rejected(.leaderChanged)):
+                // The receiver is no longer the leader or is transferring leadership, and its successor is not known yet. Or
+                // it has postponed a write because of its quota.
+                if sent.term == term { backOff(term: term, until: retryAt) }
+                park(sent.request)
+            case (_, .rejected), (.query(.renew, _, _), .leaseRenewed), (.query(.timeToLive, _, _), .leaseTimeToLive):
+                completed.append(sent.request)
+            default:
+                // The response does not match the request. No correct leader sends this. Keep waiting.
+                tagged[number] = sent
+            }
+        }
+        return completed
+    }
+
+    /// The numbers in a response whose requests may still wait.
+    func openNumbers(of response: PeerResponse) -> Range<UInt64> {
+        guard response.run == nextTag.run, response.number < nextTag.number,
+            response.count <= nextTag.number - response.number,
+            let oldest = taggedOrder.first
+        else { return 0..<0 }
+        return (response.number..<response.number + response.count).clamped(to: oldest..<nextTag.number)
+    }
+
+    // MARK: Waiting for a leader
+
+    var hasParked: Bool { !parked.isEmpty }
+
+    mutating func park(_ request: WaitingRequest) { parked.append(request) }
+
+    /// Keeps a request for the next leader when its entry does not exist or will never be applied. Commands of the core are
+    /// dropped: the next leader creates its own, and a conclusion from one leader's clock (for example that a lease has
+    /// expired) must not be carried out by another.
+    mutating func retry(_ request: WaitingRequest) {
+        if case .proposal(let queued) = request, queued.proposal.waiter == nil { return }
+        park(request)
+    }
+
+    /// Keeps the parked requests from a leader that has just returned some. Otherwise both members would be busy with
+    /// rejections until a new leader or space is found.
+    mutating func backOff(term: Term, until: Instant) { backoff = (term, until) }
+
+    /// The parked requests, if the leader of `term` may get them now.
+    mutating func resume(term: Term, now: Instant) -> [WaitingRequest] {
+        backoff.term == term && now < backoff.until ? [] : takeParked()
+    }
+
+    /// Parks the queries that earlier leaders did not respond to. Once per term is enough, because every new request names
+    /// the current term.
+    mutating func withdrawQueries(before term: Term) {
+        guard queriesTerm < term else { return }
+        queriesTerm = term
+        for query in takeTagged(where: { $0.isQuery && $1 < term }) { park(query) }
+    }
+
+    mutating func leaderLost(now: Instant) { leaderLostAt = now }
+
+    func hasLostLeader(since time: Instant) -> Bool { leaderLostAt > time }
+
+    // MARK: Applied entries
+
+    /// Call it before each entry is applied.
+    @inline(__always) mutating func willApply(term: Term) {
+        if term > appliedTerm { retryRequests(before: term) }
+    }
+
+    private mutating func retryRequests(before term: Term) {
+        appliedTerm = term
+        // Collect in the order of proposal. Entries of this member's own terms are still in its log. An entry that
+        // replaces them will be applied too, but perhaps much later.
+        var slots = uncertain.takeAll { $0.term < term }
+        appended.removeAll { slots.append($0) }
+        for slot in slots {
+            if slot.term < term {
+                retry(.proposal(slot.proposal))
+            } else {
+                appended.append(index: slot.index, term: slot.term, slot.proposal)
+            }
+        }
+        for request in takeTagged(where: { !$0.isQuery && $1 < term }) { retry(request) }
+    }
+
+    /// Whether an entry may be a proposal of this member. A forwarded one has the tag of its member; a leader's has none.
+    @inline(__always) func mayAwait(_ tag: EntryTag?) -> Bool {
+        if let tag { tag.run == nextTag.run } else { appended.count + uncertain.count > 0 }
+    }
+
+    /// The proposal of this member that became the applied entry.
+    mutating func takeProposal(index: LogIndex, term: Term, tag: EntryTag?) -> QueuedProposal? {
+        let own = takeOwn(index: index, term: term)
+        if let tag, case .proposal(let forwarded)? = take(tag) { return forwarded }
+        return own
+    }
+
+    /// The client of this member that waits for the applied membership change.
+    mutating func takeChange(index: LogIndex, term: Term, tag: EntryTag?) -> (any ResponseWaiter)? {
+        // The change may have replaced a proposal.
+        _ = takeOwn(index: index, term: term)
+        guard let tag, case .changes(_, let waiter, _)? = take(tag) else { return nil }
+        return waiter
+    }
+
+    /// The proposal from this member's own leadership, current or past, that became this entry.
+    private mutating func takeOwn(index: LogIndex, term: Term) -> QueuedProposal? {
+        assert(term <= appliedTerm, "entry \(index) of term \(term) is applied in term \(appliedTerm)")
+        var lost: [QueuedProposal] = []
+        let own = appended.take(index: index, term: term) { lost.append($0) }
+        for proposal in lost { retry(.proposal(proposal)) }
+        if let own { return own }
+        guard let position = uncertain.firstIndex(where: { $0.index == index && $0.term == term }) else { return nil }
+        return uncertain.remove(at: position).proposal
+    }
+
+    private mutating func take(_ tag: EntryTag) -> WaitingRequest? {
+        tag.run == nextTag.run ? tagged.removeValue(forKey: tag.number)?.request : nil
+    }
+
+    // MARK: Giving up
+
+    /// Removes the requests whose entries the snapshot may cover. They can neither learn their outcome nor be repeated.
+    mutating func snapshotInstalled(term: Term) -> [WaitingRequest] {
+        appliedTerm = max(appliedTerm, term)
+        var changes = takeTagged { request, _ in !request.isQuery }
+        let forwarded = changes.takeAll(where: \.isProposal)
+        return changes + takeAllOwn() + forwarded
+    }
+
+    /// Removes the requests that arrived before `deadline` and went to a leader. They may still take effect.
+    mutating func expireInFlight(before deadline: Instant) -> [WaitingRequest] {
+        var expired: [WaitingRequest] = []
+        appended.expire(before: deadline) { expired.append(.proposal($0)) }
+        expired += uncertain.takeAll { $0.proposal.since < deadline }.map { .proposal($0.proposal) }
+        while let number = taggedOrder.first {
+            if let request = tagged[number]?.request {
+                if request.since >= deadline { break }
+                tagged[number] = nil
+                expired.append(request)
+            }
+            taggedOrder.removeFirst()
+        }
+        precondition(
+            tagged.count <= taggedOrder.count, "only \(taggedOrder.count) of \(tagged.count) requests can expire")
+        return expired
+    }
+
+    mutating func expireParked(before deadline: Instant) -> [WaitingRequest] { parked.takeAll { $0.since < deadline } }
+
+    mutating func takeInFlight() -> [WaitingRequest] { takeAllOwn() + takeTagged { _, _ in true } }
+
+    mutating func takeParked() -> [WaitingRequest] { exchange(&parked, with: []) }
+
+    private mutating func takeAllOwn() -> [WaitingRequest] {
+        var slots: [WaiterQueue.Slot] = []
+        appended.removeAll { slots.append($0) }
+        slots += exchange(&uncertain, with: [])
+        return slots.map { .proposal($0.proposal) }
+    }
+
+    /// Removes and returns tagged requests in the order of their numbers.
+    private mutating func takeTagged(where condition: (WaitingRequest, Term) -> Bool) -> [WaitingRequest] {
+        let numbers = tagged.filter { condition($0.value.request, $0.value.term) }.keys.sorted()
+        return numbers.compactMap { tagged.removeValue(forKey: $0)?.request }
+    }
+}

@@ -1,0 +1,47 @@
+import MoonraftBase
+import Testing
+
+@testable import MoonraftRaftCore
+@testable import MoonraftReplica
+
+@Suite struct ReadIndexQueueTests {
+    private var reads = ReadIndexQueue()
+
+    private mutating func read(at second: Double) {
+        reads.enqueue(ConfirmableRequest(.read(Asked()), since: .second(second)))
+    }
+
+    @Test mutating func aReadWaitsForItsConfirmationAndItsEntry() {
+        read(at: 1)
+        let context = reads.beginRound()
+        #expect(reads.takeReadable(appliedIndex: 9).isEmpty)
+        reads.confirm(ReadState(context: context, index: 10))
+        #expect(reads.takeReadable(appliedIndex: 9).isEmpty)
+        #expect(reads.takeReadable(appliedIndex: 10).count == 1)
+    }
+
+    @Test mutating func laterReadsShareTheNextRound() {
+        read(at: 1)
+        let context = reads.beginRound()
+        read(at: 2)
+        read(at: 3)
+        #expect(!reads.isRoundDue)
+        reads.confirm(ReadState(context: context, index: 10))
+        #expect(reads.takeReadable(appliedIndex: 10).count == 1)
+        #expect(reads.isRoundDue && reads.queuedCount == 2)
+    }
+
+    @Test mutating func reportsAboutAnExpiredRoundDoNotAffectTheNext() {
+        read(at: 1)
+        let expired = reads.beginRound()
+        #expect(reads.expire(before: .second(1)).round.isEmpty)
+        #expect(reads.expire(before: .second(1.001)).round.count == 1)
+        reads.confirm(ReadState(context: expired, index: 10))
+        read(at: 2)
+        let next = reads.beginRound()
+        reads.confirm(ReadState(context: expired, index: 10))
+        #expect(reads.takeReadable(appliedIndex: 10).isEmpty)
+        #expect(reads.abandon(expired).isEmpty)
+        #expect(reads.abandon(next).count == 1)
+    }
+}
