@@ -53,7 +53,7 @@ extension Replica {
     ///   another effect on the other members.
     private func apply(_ entry: Entry, _ time: LeaseTime, _ now: Instant) -> Bool {
         precondition(
-            !isRepairing && installing == nil, "entry \(entry.index) is applied to a state that awaits a snapshot")
+            !isRepairing && !backend.isInstalling, "entry \(entry.index) is applied to a state that awaits a snapshot")
         precondition(
             entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
             "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")
@@ -103,7 +103,7 @@ extension Replica {
         reportTimes(queued, until: now)
         let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {
-            backend.compactionWaiters.append(PendingResponse(waiter: waiter, response: outcome))
+            backend.schedule.holdUntilCompacted(PendingResponse(waiter: waiter, response: outcome))
         } else {
             respond(waiter, outcome)
         }
@@ -112,11 +112,11 @@ extension Replica {
     private func note(_ result: ApplyResult) {
         var bytes = result.events?.bytes.count ?? 0
         if case .imported(let more) = result.effect { bytes += more }
-        backend.applied(bytes: bytes)
+        backend.schedule.applied(bytes: bytes)
         switch result.effect {
-        case .compactionStarted: backend.isCompacting = true
+        case .compactionStarted: backend.schedule.beginCompaction()
         case .revisionRaised:
-            backend.isCompacting = true
+            backend.schedule.beginCompaction()
             effects.restoredRevision = machine.store.currentRevision
         case .leaseGranted: statistics.leasesGranted &+= 1
         case .leaseRevoked(_, let expired, _):
@@ -141,7 +141,7 @@ extension Replica {
         machine.confState = confState.encoded
         // The next queued change may be proposed.
         changes.isDue = true
-        backend.applied(bytes: 0)
+        backend.schedule.applied(bytes: 0)
         let requester = proposals.takeChange(index: entry.index, term: entry.term, tag: logged.tag)
         if isInForce { membershipChanged() }
         if logged.list != nil {
@@ -171,7 +171,7 @@ extension Replica {
             $0.history = summary
         }
         saveMembership()
-        outgoingSnapshots.membersChanged(to: machine.members.map(\.id))
+        backend.outgoingSnapshots.membersChanged(to: machine.members.map(\.id))
         if hasLeft, removedAt == nil { removedAt = ticker.lastTick }
     }
 }

@@ -8,13 +8,13 @@ extension Replica {
         AppliedLog(
             entries: raft.log.entries(from: max(index, raft.log.firstIndex), through: machine.appliedIndex),
             index: machine.appliedIndex, revision: machine.store.currentRevision, runningHash: machine.runningHash,
-            times: machine.times, forkIndex: machine.history.forkIndex, compactedIndex: compactedIndex)
+            times: machine.times, forkIndex: machine.history.forkIndex, compactedIndex: backend.compactedIndex)
     }
 
     func compactLog(through index: LogIndex) {
         let before = raft.log.snapshotIndex
-        raft.compactLog(through: index, keepingFrom: archivedIndex)
-        if raft.log.snapshotIndex > before { compactedIndex = raft.log.snapshotIndex }
+        raft.compactLog(through: index, keepingFrom: backend.archivedIndex)
+        if raft.log.snapshotIndex > before { backend.logCompacted(through: raft.log.snapshotIndex) }
     }
 }
 

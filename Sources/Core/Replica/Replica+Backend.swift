@@ -1,5 +1,4 @@
-// Decides what is committed to the backend and when, what the log may delete afterwards, and when a compaction
-// continues.
+// Carries out the commits, compactions and jobs that `BackendWork` chooses.
 
 import MoonraftBase
 import MoonraftMVCC
@@ -9,130 +8,75 @@ import MoonraftStorage
 
 extension Replica {
     /// Bytes that are applied but not committed to the backend.
-    package var pendingBytes: Int { backend.pendingBytes }
+    package var pendingBytes: Int { backend.schedule.pendingBytes }
 
     /// Whether a commit to the backend is in progress.
-    package var isCommitting: Bool { backend.isCommitting }
+    package var isCommitting: Bool { backend.schedule.isCommitting }
 
     /// Whether a compaction has deletions that are not committed to the backend yet.
     package var isCompacting: Bool {
-        backend.isCompacting || backend.isCommittingDeletions || machine.pendingDeletions > 0
-    }
-
-    /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the
-    /// backend holds in memory until it commits. A large commit would also delay the log's writes to the disk. Under
-    /// load the batch grows, so that a compaction deletes faster than clients write.
-    private var hasBatchOfDeletions: Bool {
-        let written = min(backend.unfrozenEntries, configuration.backendBatchRecords)
-        return machine.pendingDeletions >= max(configuration.compactionBatch, 2 * written)
+        backend.schedule.isCompacting || backend.schedule.isCommittingDeletions || machine.pendingDeletions > 0
     }
 
     /// Whether a snapshot will replace the state. Compacting or committing it would be useless. After damage it would be
     /// wrong too, because the last entry may have had no effect here.
-    var awaitsSnapshot: Bool { installing != nil || isRepairing }
-
-    /// A compaction must delete at least twice as fast as clients write, however late their writes are.
-    private var nextCompactionStep: Instant {
-        backend.entriesSinceCompactionStep >= configuration.compactionBatch / 2
-            ? backend.nextCompactionStep : max(backend.nextCompactionStep, backend.compactionGivesWayUntil)
-    }
+    var awaitsSnapshot: Bool { backend.isInstalling || isRepairing }
 
     /// Lengthens the pause before the next step of a compaction, because writes are late.
     ///
     /// - Parameter factor: of the usual pause.
     package func slowDownCompaction(by factor: Double, now: Instant) {
-        backend.compactionGivesWayUntil = max(now, backend.nextCompactionStep) + configuration.compactionPause * factor
+        backend.schedule.slowDownCompaction(by: factor, now: now)
     }
 
     var backendWake: Instant {
-        var wake = Instant.distantFuture
-        // Backend work is paused. Reporting it as due would keep the host awake.
-        if awaitsSnapshot { return wake }
-        if hasBatchOfDeletions { return backend.isCommitting ? wake : .distantPast }
-        if backend.isCompacting { wake = nextCompactionStep }
-        if !backend.isCommitting, backend.unfrozenEntries > 0 || !backend.commitWaiters.isEmpty {
-            wake = min(wake, backend.nextCommit)
-        }
-        return wake
+        // Reporting paused work as due would keep the host awake.
+        if awaitsSnapshot { return .distantFuture }
+        let deletions = machine.pendingDeletions
+        return backend.schedule.nextWake(pendingDeletions: deletions)
     }
 
-    /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit in
-    /// progress may not hold all of it.
+    /// Responds once everything applied so far is committed.
     func commitToBackend(_ waiter: any ResponseWaiter) {
         if isRepairing { return respond(waiter, .rejected(.stopped)) }
-        guard backend.commitWaiters.count < configuration.maxCommitWaiters else {
-            return respond(waiter, .rejected(.tooManyRequests))
-        }
-        backend.commitWaiters.append(PendingResponse(waiter: waiter, response: .committedToBackend))
-        backend.nextCommit = .distantPast
+        let response = PendingResponse(waiter: waiter, response: .committedToBackend)
+        if !backend.schedule.holdUntilCommitted(response) { respond(waiter, .rejected(.tooManyRequests)) }
     }
 
     /// Continues a compaction and starts a commit when they are due.
     func advanceBackend(_ now: Instant) {
         if awaitsSnapshot { return }
-        if backend.isCompacting, now >= nextCompactionStep, !hasBatchOfDeletions {
+        var deletions = machine.pendingDeletions
+        if backend.schedule.isCompactionStepDue(pendingDeletions: deletions, now: now) {
             statistics.compactionSteps += 1
-            backend.entriesSinceCompactionStep = 0
-            if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
-                backend.isCompacting = false
-                if !backend.compactionWaiters.isEmpty { backend.nextCommit = .distantPast }
-            } else if !machine.store.compactionScans {
-                backend.nextCompactionStep = now + configuration.compactionPause
-            }
+            let hasMore = machine.compactionStep(maxKeys: configuration.compactionBatch)
+            backend.schedule.compactionStepped(hasMore: hasMore, isScanning: machine.store.compactionScans, now: now)
+            deletions = machine.pendingDeletions
         }
-        guard !backend.isCommitting, effects.commit == nil,
-            now >= backend.nextCommit || hasBatchOfDeletions
-                || backend.unfrozenEntries >= configuration.backendBatchRecords
-                || backend.unfrozenBytes >= configuration.backendBatchBytes
-        else { return }
-        backend.nextCommit = now + configuration.backendInterval
-        commitBackend(now)
+        if effects.commit == nil, backend.schedule.takeDueCommit(pendingDeletions: deletions, now: now) {
+            commitBackend(now)
+        }
     }
 
     /// Hands everything applied to the backend. No commit may be in progress.
-    ///
-    /// - Returns: false when there was nothing to commit.
-    @discardableResult
-    func commitBackend(_ now: Instant) -> Bool {
-        guard let pending = machine.freeze() else {
-            // No deletions are left either.
-            if !backend.isCompacting {
-                reportCompacted(now)
-                effects.responses += backend.compactionWaiters
-                backend.compactionWaiters.removeAll()
-            }
-            effects.responses += backend.commitWaiters
-            backend.commitWaiters.removeAll()
-            return false
-        }
-        backend.frozen(withDeletions: !pending.deletedRevisions.isEmpty, now: now)
-        backend.compaction?.records += pending.deletedRevisions.count
-        if !backend.isCompacting {
-            backend.compaction?.isCommitting = true
-            backend.committingWaiters += backend.compactionWaiters
-            backend.compactionWaiters.removeAll()
-        }
-        backend.committingWaiters += backend.commitWaiters
-        backend.commitWaiters.removeAll()
+    func commitBackend(_ now: Instant) {
+        guard let pending = machine.freeze() else { return report(backend.schedule.skipCommit(now: now)) }
+        backend.schedule.beginCommit(deletions: pending.deletedRevisions.count, now: now)
         effects.commit = pending
-        return true
     }
 
     func backendCommitted(_ pending: PendingCommit, now: Instant) {
         if let records = pending.records { machine.store.release(records) }
-        backend.committed()
-        if backend.compaction?.isCommitting == true { reportCompacted(now) }
-        effects.responses += backend.committingWaiters
-        backend.committingWaiters.removeAll()
-        let applied = pending.appliedIndex
-        guard applied >= backend.releasedIndex &+ configuration.snapshotCount else { return }
-        backend.releasedIndex = applied
-        let keep =
-            applied > configuration.catchUpEntries
-            ? applied - configuration.catchUpEntries : 1
-        effects.release = LogRelease(
-            applied: WALSnapshot(index: applied, term: pending.appliedTerm), keepFrom: keep,
-            commit: raft.commitIndex)
+        report(backend.schedule.committed(now: now))
+        let applied = WALSnapshot(index: pending.appliedIndex, term: pending.appliedTerm)
+        if let release = backend.schedule.releaseLog(through: applied, commitIndex: raft.commitIndex) {
+            effects.release = release
+        }
+    }
+
+    private func report(_ completion: BackendSchedule.Completion) {
+        if let logEvent = completion.logEvent { effects.logEvents.append(logEvent) }
+        effects.responses += completion.responses
     }
 
     /// The changes that are not in the backend yet, for the last commit before the process ends. No commit may be in
@@ -141,5 +85,44 @@ extension Replica {
     /// - Returns: nil when everything is committed.
     package func lastCommit() -> PendingCommit? {
         awaitsSnapshot ? nil : machine.freeze()
+    }
+
+    // MARK: Jobs
+
+    var nextBackendJob: BackendWork.Job? {
+        backend.next(
+            BackendWork.Situation(
+                isLeader: raft.role == .leader, isRepairing: isRepairing, stableIndex: raft.log.stableIndex,
+                hasNewCommit: effects.commit != nil))
+    }
+
+    func begin(_ job: BackendWork.Job, now: Instant) {
+        switch job {
+        case .install: effects.install = backend.beginInstallation()
+        case .sendSnapshots:
+            if effects.commit == nil { commitBackend(now) }
+            effects.snapshots += backend.outgoingSnapshots.takeQueued()
+            paceSnapshots(now)
+        case .cancelSnapshots:
+            for request in backend.outgoingSnapshots.takeQueued() {
+                raft.snapshotReported(to: request.to, succeeded: false)
+            }
+        case .defragment:
+            // Commit first, so that the deletions of the last compaction are included.
+            if effects.commit == nil { commitBackend(now) }
+            backend.beginDefragmentation()
+            effects.defragment = true
+        }
+    }
+
+    func defragment(_ waiter: any ResponseWaiter) {
+        if !backend.requestDefragmentation(waiter) { respond(waiter, .rejected(.tooManyRequests)) }
+    }
+
+    func defragmented(_ outcome: DefragmentationOutcome) {
+        let failure: String? = if case .failed(let reason) = outcome { reason } else { nil }
+        // Report it as well, because the caller may be gone.
+        if let failure { effects.logEvents.append(.note(.warning, "defragmentation failed: \(failure)")) }
+        for waiter in backend.endDefragmentation(outcome) { respond(waiter, .defragmented(failure: failure)) }
     }
 }

@@ -13,7 +13,7 @@ extension Replica {
         guard !awaitsSnapshot else { return }
         if hashReporter.isConfirmed(by: request), machine.origin != raft.id {
             machine.origin = raft.id
-            backend.applied(bytes: 0)
+            backend.schedule.applied(bytes: 0)
         }
         hashReporter.receive(request, appliedIndex: machine.appliedIndex)
         if hashReporter.awaitedIndex == machine.appliedIndex { reportHash() }

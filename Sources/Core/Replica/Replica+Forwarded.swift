@@ -42,7 +42,7 @@ extension Replica {
         guard entries.allSatisfy({ rejection(of: $0) == nil }) else {
             return reject(request, .leaderChanged)
         }
-        guard backend.pendingBytes <= configuration.maxPendingBytes else {
+        guard !backend.schedule.isBacklogFull else {
             return reject(request, .tooManyRequests)
         }
         let space = findSpace(for: entries, now: now)

@@ -9,8 +9,8 @@ extension Replica {
         precondition(
             raft.isHalted == isRepairing, "Raft is halted: \(raft.isHalted), but a repair runs: \(isRepairing)")
         precondition(
-            raft.snapshotBeingInstalled == installing?.metadata,
-            "Raft installs \(String(describing: raft.snapshotBeingInstalled)), the replica \(String(describing: installing))"
+            raft.snapshotBeingInstalled == backend.installation?.metadata,
+            "Raft installs \(String(describing: raft.snapshotBeingInstalled)), the replica \(String(describing: backend.installation))"
         )
         precondition(
             awaitsSnapshot || machine.appliedIndex == raft.appliedIndex,
@@ -29,7 +29,7 @@ extension Replica {
             awaitsSnapshot || machine.appliedIndex == 0 || machine.origin != 0,
             "the state at entry \(machine.appliedIndex) has no origin")
         precondition(
-            backend.releasedIndex <= machine.appliedIndex || awaitsSnapshot,
-            "the log is released up to \(backend.releasedIndex), the state is at \(machine.appliedIndex)")
+            backend.schedule.releasedIndex <= machine.appliedIndex || awaitsSnapshot,
+            "the log is released up to \(backend.schedule.releasedIndex), the state is at \(machine.appliedIndex)")
     }
 }

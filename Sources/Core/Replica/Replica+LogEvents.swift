@@ -28,16 +28,7 @@ extension Replica {
             effects.logEvents.append(.pluginsDecided(activation, name(activation.member)))
         case .authChanged(let change): effects.logEvents.append(.usersChanged(change, by: requester(of: entry, waiter)))
         case .compactionStarted(let revision, _):
-            let by = requester(of: entry, waiter)
-            guard var earlier = backend.compaction else {
-                backend.compaction = ActiveCompaction(revision: revision, by: by, since: now)
-                return
-            }
-            earlier.revision = revision
-            earlier.by = by
-            earlier.requests += 1
-            earlier.isCommitting = false
-            backend.compaction = earlier
+            backend.schedule.reportWhenCompacted(revision: revision, by: requester(of: entry, waiter), now: now)
         case .alarmChanged(let member, let type, let isRaised):
             let by = requester(of: entry, waiter)
             guard isRaised else {
@@ -46,7 +37,7 @@ extension Replica {
             }
             // A member only knows the size of its own backend.
             let quota = member == raft.id && type == .noSpace ? machine.configuration.effectiveQuotaBytes : nil
-            let bytes = machine.storageBytes &+ Int64(backend.pendingBytes)
+            let bytes = machine.storageBytes &+ Int64(pendingBytes)
             effects.logEvents.append(
                 .alarmRaised(
                     type, name(member), by: by, use: quota.map { StorageUse(bytes: bytes, quota: $0) }))
@@ -76,16 +67,6 @@ extension Replica {
             }
         }
         reportedMembers = machine.members
-    }
-
-    /// Reports a compaction whose records are all deleted.
-    func reportCompacted(_ now: Instant) {
-        guard let done = backend.compaction else { return }
-        backend.compaction = nil
-        effects.logEvents.append(
-            .compacted(
-                revision: done.revision, records: done.records, requests: done.requests,
-                took: now - done.since, by: done.by))
     }
 
     /// Tells the waiter of a proposal where its time went.

@@ -34,9 +34,8 @@ extension Replica {
     /// durable in the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
     /// voter have nowhere else to go.
     var isStalled: Bool {
-        let isBacklogFull = backend.pendingBytes > configuration.maxPendingBytes
-        guard let since = (isBacklogFull ? backend.committingSince : nil) ?? ticker.persistingSince, !isSoleVoter
-        else { return false }
+        let backlogSince = backend.schedule.isBacklogFull ? backend.schedule.committingSince : nil
+        guard let since = backlogSince ?? ticker.persistingSince, !isSoleVoter else { return false }
         return ticker.lastTick > since + configuration.requestTimeout
     }
 

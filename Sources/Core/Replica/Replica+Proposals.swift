@@ -10,7 +10,7 @@ extension Replica {
     func propose(now: Instant) {
         let batch = admitted(proposals.takeQueued())
         guard pendingRequests < configuration.maxPendingProposals,
-            backend.pendingBytes <= configuration.maxPendingBytes
+            !backend.schedule.isBacklogFull
         else {
             return reject(batch, .tooManyRequests)
         }

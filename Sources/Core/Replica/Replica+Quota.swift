@@ -32,7 +32,7 @@ extension Replica {
         updateQuotaLedger()
         var budget = QuotaBudget(
             quotaBytes: quota, measuredBytes: machine.storageBytes,
-            unmeasuredBytes: Int64(backend.pendingBytes) + quotaLedger.unappliedCost, isCompacting: isCompacting)
+            unmeasuredBytes: Int64(pendingBytes) + quotaLedger.unappliedCost, isCompacting: isCompacting)
         // Behind an alarm, writes need no space: they fail at apply.
         var isBehindAlarm = machine.hasNoSpaceAlarm
         for (position, entry) in entries.enumerated() {
@@ -49,7 +49,7 @@ extension Replica {
             }
         }
         // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
-        if !decision.postponed.isEmpty { backend.nextCommit = .distantPast }
+        if !decision.postponed.isEmpty { backend.schedule.requestCommit() }
         return decision
     }
 

@@ -62,9 +62,9 @@ extension Replica {
 
     /// Serves the confirmed reads whose index has been applied.
     func serveReads(now: Instant) {
-        guard installing == nil else { return }
+        guard !backend.isInstalling else { return }
         let batch = reads.takeReadable(appliedIndex: machine.appliedIndex)
-        if let oldest = batch.first { outgoingSnapshots.observe(now - oldest.since) }
+        if let oldest = batch.first { backend.outgoingSnapshots.observe(now - oldest.since) }
         for item in batch {
             switch item.kind {
             case .read(let waiter): respond(waiter, .readReady(term: raft.term))

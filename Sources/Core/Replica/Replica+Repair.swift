@@ -27,7 +27,7 @@ extension Replica {
         guard isRepairing else { return }
         followMembershipWhileHalted()
         seekRepair(now)
-        if installing == nil, let duration = health.takeOverdueReport(now: now) {
+        if !backend.isInstalling, let duration = health.takeOverdueReport(now: now) {
             effects.logEvents.append(
                 .repairWaits(since: duration, leader: raft.leader.map(name), isLeader: role == .leader))
         }
@@ -42,9 +42,9 @@ extension Replica {
     }
 
     func found(_ damage: Damage, now: Instant) {
-        if case .failedCommit = damage { backend.committed() }
+        if case .failedCommit = damage { backend.schedule.endCommit() }
         // A file that is being replaced no longer matters.
-        if installing?.isLoading == true { return }
+        if backend.installation?.isLoading == true { return }
         if isRepairing { return }
         guard isSoleVoter else {
             report(damage, isRepairable: true)
@@ -58,7 +58,7 @@ extension Replica {
     /// Handles an entry that has changed nothing on a sole voter, because its outcome depends on a damaged record.
     func failedOnDamage(_ entry: Entry) {
         // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
-        backend.nextCommit = .distantPast
+        backend.schedule.requestCommit()
         guard entry.index <= lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
@@ -98,7 +98,7 @@ extension Replica {
         raft.halt()
         hasAppliedInTerm = false
         machine.demote()
-        if defragmentation.underWay != nil { effects.interruptDefragmentation = true }
+        if backend.isDefragmenting { effects.interruptDefragmentation = true }
         // The other members may still apply these requests, as after a stop.
         rejectRequests(.stopped)
         seekRepair(now)
@@ -116,7 +116,7 @@ extension Replica {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
         }
-        guard installing == nil, let leader = raft.leader, health.takeRequest(now: now) else {
+        guard !backend.isInstalling, let leader = raft.leader, health.takeRequest(now: now) else {
             return
         }
         // The file of an earlier repair may go only if an intact copy is about to arrive.
@@ -169,7 +169,7 @@ extension Replica {
         else { return }
         effects.logEvents.append(.repairRequested(name(peer)))
         let metadata = SnapshotMetadata(index: raft.appliedIndex, term: machine.appliedTerm, confState: raft.confState)
-        oweSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)), isRepair: true)
+        enqueueSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)), isRepair: true)
     }
 
     /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.

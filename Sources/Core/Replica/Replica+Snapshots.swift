@@ -19,28 +19,12 @@ extension Replica {
     // MARK: Sending
 
     /// Queues a snapshot for the receiver of this message.
-    func oweSnapshot(_ message: Message, isRepair: Bool = false) {
+    func enqueueSnapshot(_ message: Message, isRepair: Bool = false) {
         // A member that asks for a repair lacks no entries.
         let next = isRepair ? raft.lastIndex &+ 1 : raft.progress.first { $0.id == message.to }?.next ?? 1
         let request = SnapshotRequest(
             to: message.to, name: name(message.to), entriesBehind: raft.lastIndex &+ 1 &- next, message: message)
-        outgoingSnapshots.owe(request)
-    }
-
-    /// Whether there are snapshots to send and no commit is in progress.
-    var mayCopy: Bool { outgoingSnapshots.isOwing && !backend.isCommitting }
-
-    /// Requests the snapshots to send, together with a commit of everything applied.
-    func copyWhenReady(now: Instant) {
-        guard installing == nil, !isRepairing, raft.role == .leader else {
-            for request in outgoingSnapshots.takeOwed() { raft.snapshotReported(to: request.to, succeeded: false) }
-            return
-        }
-        // Only one commit at a time. The turn after it completes comes back here.
-        guard !backend.isCommitting || effects.commit != nil else { return }
-        if effects.commit == nil { commitBackend(now) }
-        effects.snapshots += outgoingSnapshots.takeOwed()
-        paceSnapshots(now)
+        backend.outgoingSnapshots.enqueue(request)
     }
 
     /// Handles the end of a transfer. Raft learns of a failure only when the next attempt is due, because it then asks
@@ -48,65 +32,54 @@ extension Replica {
     func snapshotSent(to peer: MemberID, succeeded: Bool, reusedBytes: UInt64? = nil, now: Instant) {
         repairTransferEnded(to: peer, succeeded: succeeded, now: now)
         if succeeded {
-            outgoingSnapshots.succeeded(to: peer)
+            backend.outgoingSnapshots.succeeded(to: peer)
             return raft.snapshotReported(to: peer, succeeded: true)
         }
-        outgoingSnapshots.failed(to: peer, reusedBytes: reusedBytes, now: now)
+        backend.outgoingSnapshots.failed(to: peer, reusedBytes: reusedBytes, now: now)
     }
 
     /// Runs at each tick. Adapts the rate and repeats failed transfers.
     func advanceSnapshots(_ now: Instant) {
-        if let latency = pace.takeLatency() { outgoingSnapshots.observe(latency) }
-        if let waited = pace.waited(now: now) { outgoingSnapshots.observe(waited) }
-        outgoingSnapshots.tick(isTransferring: isSendingSnapshots)
+        if let latency = pace.takeLatency() { backend.outgoingSnapshots.observe(latency) }
+        if let waited = pace.waited(now: now) { backend.outgoingSnapshots.observe(waited) }
+        backend.outgoingSnapshots.tick(isTransferring: isSendingSnapshots)
         paceSnapshots(now)
-        for peer in outgoingSnapshots.takeDueRetries(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
+        for peer in backend.outgoingSnapshots.takeDueRetries(now: now) {
+            raft.snapshotReported(to: peer, succeeded: false)
+        }
     }
 
     private var isSendingSnapshots: Bool { raft.isSendingSnapshots || repairRequests.isTransferring }
 
-    private func paceSnapshots(_ now: Instant) {
+    func paceSnapshots(_ now: Instant) {
         var exempt: (awaited: [MemberID], pressed: [MemberID])?
         if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
             let isStalled = pace.waited(now: now) ?? .zero > configuration.electionTimeout
             exempt = (raft.awaitedSnapshots { !isStalled && liveness.isConnected($0) }, raft.pressedSnapshots)
         }
-        if let changed = outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }
+        if let changed = backend.outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }
     }
 
     // MARK: Installing
 
     func snapshotArrived(_ message: Message) {
         guard case .snapshot(let metadata) = message.body else { return }
-        if installing == nil, !participation.isEvicted, !participation.ignores(message.from) {
+        if !backend.isInstalling, !participation.isEvicted, !participation.ignores(message.from) {
             step(message)
             if raft.snapshotBeingInstalled == metadata {
-                installing = Installation(metadata, from: message.from, needsMarker: raft.installRestartsLog)
+                backend.accept(Installation(metadata, from: message.from, needsMarker: raft.installRestartsLog))
                 saveMembership(metadata)
-                if defragmentation.underWay != nil { effects.interruptDefragmentation = true }
+                if backend.isDefragmenting { effects.interruptDefragmentation = true }
                 return
             }
         }
         // A snapshot may arrive twice. Then its file is the one that is being installed.
-        if installing?.metadata.index != metadata.index { effects.unusedSnapshot = metadata }
-    }
-
-    /// Whether the log is durable up to the snapshot, and neither a commit nor a rebuild of the backend's file is in progress.
-    var mayInstall: Bool {
-        guard installing?.mayLoad(stableIndex: raft.log.stableIndex) == true else { return false }
-        return !backend.isCommitting && defragmentation.underWay == nil
-    }
-
-    /// Starts the installation when `mayInstall` allows it.
-    func installWhenReady() {
-        guard let installing, mayInstall else { return }
-        self.installing?.beginLoading()
-        effects.install = installing.metadata
+        if backend.installation?.metadata.index != metadata.index { effects.unusedSnapshot = metadata }
     }
 
     func snapshotInstalled(_ snapshot: InstalledSnapshot, now: Instant) {
-        guard let installing, installing.isLoading else { return }
+        guard let installing = backend.installation, installing.isLoading else { return }
         machine.reset()
         do {
             try machine.restore(
@@ -121,19 +94,17 @@ extension Replica {
             return
         }
         machine.confState = installing.metadata.confState.encoded
-        backend.restarted(at: installing.metadata.index)
         // Releases before 0.6 do not record it.
         if machine.origin == 0 { machine.origin = installing.sender }
         raft.installed(snapshot: installing.metadata)
-        self.installing = nil
+        let compacted = backend.endInstallation()
         statistics.snapshotsInstalled &+= 1
         stateReplaced(now)
         effects.restoredRevision = machine.store.currentRevision
         for request in proposals.snapshotInstalled(term: installing.metadata.term) {
             reject(request, .timedOutByLeaderFailure)
         }
-        for pending in backend.compactionWaiters { effects.responses.append(pending) }
-        backend.compactionWaiters.removeAll()
+        effects.responses += compacted
         membershipChanged()
         reportedMembers = machine.members
         serveReads(now: now)

@@ -106,13 +106,12 @@ extension Replica {
         recordHistory(now)
         // A change may have waited for an entry that is applied by now.
         changes.isDue = true
-        if let target = autoCompactor.tick(
-            now: now, currentRevision: machine.store.currentRevision),
-            target > machine.store.compactRevision
+        if let target = backend.dueAutoCompaction(
+            currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now)
         {
             proposeOwn(Command.compact(revision: target, origin: .core), now: now)
         }
-        if !backend.isCompacting { compactForQuota(now) }
+        compactForQuota(now)
         watchActivation(now)
         manageMembers(now)
     }
@@ -120,9 +119,10 @@ extension Replica {
     private func compactForQuota(_ now: Instant) {
         let quota = machine.configuration.effectiveQuotaBytes
         guard
-            let target = quotaCompactor.tick(
-                now: now, usedBytes: machine.storageBytes, quotaBytes: quota,
-                currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision)
+            let target = backend.dueQuotaCompaction(
+                usedBytes: machine.storageBytes, quotaBytes: quota,
+                currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now
+            )
         else { return }
         effects.logEvents.append(
             .note(
@@ -163,10 +163,7 @@ extension Replica {
     /// Rejects all waiting requests. The host calls this once before it stops.
     package func rejectAll(_ error: NodeError) {
         rejectRequests(error)
-        for waiter in defragmentation.waiting + (defragmentation.underWay ?? []) {
-            respond(waiter, .rejected(error))
-        }
-        defragmentation = Defragmentation()
+        for waiter in backend.takeDefragmentationWaiters() { respond(waiter, .rejected(error)) }
     }
 
     /// Rejects all waiting requests except those for a defragmentation.
@@ -178,11 +175,6 @@ extension Replica {
         for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
         if let transfer { respond(transfer.waiter, .rejected(error)) }
         transfer = nil
-        for pending in backend.committingWaiters + backend.compactionWaiters + backend.commitWaiters {
-            respond(pending.waiter, .rejected(error))
-        }
-        backend.committingWaiters.removeAll()
-        backend.compactionWaiters.removeAll()
-        backend.commitWaiters.removeAll()
+        for pending in backend.schedule.takeAllWaiters() { respond(pending.waiter, .rejected(error)) }
     }
 }

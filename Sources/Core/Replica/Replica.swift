@@ -37,6 +37,7 @@ package final class Replica {
     var leases: LeaseSchedule
     var proposals: ProposalTracker
     var reads = ReadIndexQueue()
+    var backend: BackendWork
     var participation: Participation
     /// When this member starts the first election of a new cluster; nil if it does not.
     var firstElectionAt: Instant?
@@ -70,19 +71,9 @@ package final class Replica {
     package internal(set) var isPublished = false
     /// The members as last reported to the operator.
     var reportedMembers: [Member]
-    var autoCompactor: AutoCompactor
-    var quotaCompactor: QuotaCompactor
     var quotaLedger = QuotaLedger()
 
     // Backend.
-    var backend: BackendSchedule
-    /// The last entry that the archive of backups has; nil without an archive. The log keeps it and the later ones if it can.
-    var archivedIndex: LogIndex?
-    /// See ``AppliedLog/compactedIndex``.
-    var compactedIndex: LogIndex = 0
-    var outgoingSnapshots: OutgoingSnapshots
-    var installing: Installation?
-    var defragmentation = Defragmentation()
     var activation: ActivationWatch?
 
     // Integrity.
@@ -127,16 +118,11 @@ package final class Replica {
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
         ticker = Ticker(configuration, now: now)
         leases = LeaseSchedule(tickInterval: configuration.tickInterval, now: now)
-        autoCompactor = AutoCompactor(configuration.autoCompaction, now: now)
-        quotaCompactor = QuotaCompactor(configuration.quotaCompaction)
-        backend = BackendSchedule(releasedIndex: machine.appliedIndex)
-        // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
-        backend.isCompacting = machine.store.compactRevision > 0
-        outgoingSnapshots = OutgoingSnapshots(configuration)
+        backend = BackendWork(
+            configuration, appliedIndex: machine.appliedIndex, compactRevision: machine.store.compactRevision, now: now)
         health = DatabaseHealth(electionTimeout: configuration.electionTimeout)
         hashComparison = HashComparison(configuration, compactRevision: machine.store.compactRevision, now: now)
         lastIndexAtStart = raft.lastIndex
-        archivedIndex = configuration.archivesEntries ? 0 : nil
         self.savedMembership = savedMembership
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
@@ -168,7 +154,8 @@ package final class Replica {
             respond(waiter, .leaseKeys(machine.leaseKeys(id, for: user, atMost: limit)))
         case .leaseAccess(let id, let user, let waiter):
             respond(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
-        case .dryRun(let entry, let waiter): respond(waiter, .dryRun(installing == nil ? machine.dryRun(entry) : nil))
+        case .dryRun(let entry, let waiter):
+            respond(waiter, .dryRun(backend.isInstalling ? nil : machine.dryRun(entry)))
         case .leases(let user, let waiter): respond(waiter, .leases(machine.leaseIDs(for: user)))
         case .nextLeases(let limit, let waiter):
             respond(waiter, .nextLeases(machine.nextLeases(limit, now: leases.time(at: now))))
@@ -181,7 +168,7 @@ package final class Replica {
         case .commitToBackend(let waiter): commitToBackend(waiter)
         case .appliedLog(let index, let waiter):
             respond(waiter, awaitsSnapshot || isDamaged ? .rejected(.stopped) : .appliedLog(appliedLog(from: index)))
-        case .archived(let index): archivedIndex = index
+        case .archived(let index): backend.archived(through: index)
         case .defragment(let waiter): defragment(waiter)
         case .received(let message): receive(message, now: now)
         case .receiving(let peer):
@@ -190,7 +177,7 @@ package final class Replica {
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             liveness.connected(peer)
-            outgoingSnapshots.reconnected(peer)
+            backend.outgoingSnapshots.reconnected(peer)
             if peer == raft.leader { leaderFound(now: now) }
         case .unreachable(let peer):
             if peer == raft.leader, let heard = liveness.lastHeard(from: peer) { leadership.heardAt = heard }
@@ -230,7 +217,7 @@ package final class Replica {
                 return
             }
             // The leader repeats what is dropped here.
-            if case .append = message.body, isHaltedLogFull || backend.pendingBytes > configuration.maxPendingBytes {
+            if case .append = message.body, isHaltedLogFull || backend.schedule.isBacklogFull {
                 return
             }
             step(message)
@@ -259,7 +246,7 @@ package final class Replica {
     private func persisted(_ sequence: UInt64) {
         raft.persisted(through: sequence)
         ticker.persisted(through: sequence)
-        installing?.persisted(through: sequence)
+        backend.persisted(through: sequence)
     }
 
     // MARK: Effects
@@ -272,9 +259,7 @@ package final class Replica {
         raft.gathersEntries = pace.isQuick(
             commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
         if raft.hasReady { takeReady(now: now) }
-        if installing != nil { installWhenReady() }
-        if outgoingSnapshots.isOwing { copyWhenReady(now: now) }
-        if !defragmentation.waiting.isEmpty { defragmentWhenReady(now) }
+        while backend.hasJobs, let job = nextBackendJob { begin(job, now: now) }
         if ticker.isCheckDue, !raft.hasReady {
             ticker.invariantsChecked()
             checkInvariants()
@@ -288,7 +273,7 @@ package final class Replica {
     /// Whether `takeEffects` would return anything.
     package var hasEffects: Bool {
         raft.hasReady || proposals.hasQueued || reads.isRoundDue || effects.hasAny
-            || mayInstall || mayCopy || mayDefragment || (changes.isDue && !changes.isEmpty)
+            || (backend.hasJobs && nextBackendJob != nil) || (changes.isDue && !changes.isEmpty)
     }
 
     private func takeReady(now: Instant) {
@@ -296,7 +281,7 @@ package final class Replica {
         if let soft = ready.softState { roleChanged(soft, now: now) }
         for message in ready.messages {
             if case .snapshot = message.body {
-                oweSnapshot(message)
+                enqueueSnapshot(message)
             } else {
                 effects.messages.append(.raft(message))
             }
@@ -304,10 +289,7 @@ package final class Replica {
         if let batch = ready.persist {
             ticker.beginPersisting(batch.sequence, now: now)
             if raft.role == .leader, let last = batch.entries.last { pace.handedOut(last.index, now: now) }
-            if let snapshot = batch.snapshot {
-                precondition(installing != nil, "a marker for \(snapshot.index) without its snapshot")
-                installing?.markerHandedOut(snapshot, sequence: batch.sequence)
-            }
+            if let snapshot = batch.snapshot { backend.markerHandedOut(snapshot, sequence: batch.sequence) }
             effects.persist = batch
         }
         if !ready.committed.isEmpty { apply(ready.committed, now: now) }
@@ -326,7 +308,7 @@ package final class Replica {
         repairRequests = RepairRequests()
         hashComparison.leaderChanged()
         hashReporter.leaderChanged()
-        outgoingSnapshots.leaderChanged()
+        backend.outgoingSnapshots.leaderChanged()
         nextHistoryProposal = .distantPast
         proposedFeatureLevel = .oldest
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.

@@ -1,11 +1,11 @@
 import MoonraftBase
 import MoonraftRaftCore
 
-/// The snapshots that a leader owes or sends: what waits for a commit, when a failed transfer is repeated, and how fast
+/// The snapshots that a leader sends: what waits for a commit, when a failed transfer is repeated, and how fast
 /// the transfers run.
 struct OutgoingSnapshots {
     /// Snapshots that wait until the backend holds everything applied.
-    private var owed: [SnapshotRequest] = []
+    private var queued: [SnapshotRequest] = []
     private var retries = SnapshotRetries()
     private var throttle = SnapshotThrottle()
     /// The pace that the host knows.
@@ -17,13 +17,13 @@ struct OutgoingSnapshots {
         retryBackoff = Backoff(first: configuration.firstSnapshotRetry, max: configuration.maxSnapshotRetry)
     }
 
-    var isOwing: Bool { !owed.isEmpty }
+    var hasQueued: Bool { !queued.isEmpty }
 
-    mutating func owe(_ request: SnapshotRequest) { owed.append(request) }
+    mutating func enqueue(_ request: SnapshotRequest) { queued.append(request) }
 
-    mutating func takeOwed() -> [SnapshotRequest] {
-        defer { owed = [] }
-        return owed
+    mutating func takeQueued() -> [SnapshotRequest] {
+        defer { queued = [] }
+        return queued
     }
 
     mutating func succeeded(to peer: MemberID) { retries.succeeded(peer) }

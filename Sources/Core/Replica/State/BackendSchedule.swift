@@ -1,37 +1,106 @@
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStorage
 
-/// Tracks what the store in memory holds and the backend on disk does not have yet.
+/// Tracks what the store in memory holds and the backend on disk does not have yet. It decides when a commit or a step of a
+/// compaction is due, and which requests a commit completes.
 struct BackendSchedule {
+    /// What has reached the backend.
+    struct Completion {
+        var responses: [PendingResponse]
+        /// The report about a compaction whose records are all deleted.
+        var logEvent: NodeLogEvent?
+    }
+
+    /// A compaction whose records are not all deleted from the backend yet.
+    private struct Compaction {
+        var revision: Int64
+        var by: Requester
+        let since: Instant
+        /// How many compactions this one stands for. A later compaction replaces an unfinished earlier one.
+        var requests = 0
+        var records = 0
+        /// The commit in progress contains the last deletions.
+        var isCommitting = false
+    }
+
+    private let configuration: ReplicaConfiguration
     /// Entries applied and bytes written since the last freeze.
-    private(set) var unfrozenEntries = 0
-    private(set) var unfrozenBytes = 0
+    private var unfrozenEntries = 0
+    private var unfrozenBytes = 0
     /// Bytes handed to the backend but not yet committed.
-    private(set) var frozenBytes = 0
+    private var frozenBytes = 0
     /// When the commit in progress began; nil if there is none.
     private(set) var committingSince: Instant?
     /// Whether the commit in progress deletes records.
     private(set) var isCommittingDeletions = false
-    var nextCommit: Instant = .distantPast
+    private var nextCommit: Instant = .distantPast
     /// The backend holds everything up to this index.
-    var releasedIndex: LogIndex
+    private(set) var releasedIndex: LogIndex
 
-    var isCompacting = false
-    /// The compaction that is reported to the operator once its records are deleted.
-    var compaction: ActiveCompaction?
-    var nextCompactionStep: Instant = .distantPast
-    /// Until then the next step gives way to late writes, unless ``entriesSinceCompactionStep`` shows that it would fall behind them.
-    var compactionGivesWayUntil: Instant = .distantPast
-    var entriesSinceCompactionStep = 0
+    private(set) var isCompacting: Bool
+    private var compaction: Compaction?
+    private var compactionPausesUntil: Instant = .distantPast
+    /// Until then the next step gives way to late writes, unless it would fall behind them.
+    private var compactionGivesWayUntil: Instant = .distantPast
+    private var entriesSinceCompactionStep = 0
+
     /// Waiters for a physical compaction whose records are not all deleted yet.
-    var compactionWaiters: [PendingResponse] = []
+    private var compactionWaiters: [PendingResponse] = []
     /// Waiters that need everything applied so far in the backend.
-    var commitWaiters: [PendingResponse] = []
+    private var commitWaiters: [PendingResponse] = []
     /// Waiters whose deletions or state are in the commit in progress.
-    var committingWaiters: [PendingResponse] = []
+    private var committingWaiters: [PendingResponse] = []
+
+    init(_ configuration: ReplicaConfiguration, appliedIndex: LogIndex, isCompacting: Bool) {
+        self.configuration = configuration
+        releasedIndex = appliedIndex
+        self.isCompacting = isCompacting
+    }
 
     var isCommitting: Bool { committingSince != nil }
     var pendingBytes: Int { unfrozenBytes + frozenBytes }
+    var isBacklogFull: Bool { pendingBytes > configuration.maxPendingBytes }
+
+    // MARK: What is due
+
+    // Every turn asks these. They are inlined, because a call would copy the whole value out of the replica.
+
+    @inline(__always) func nextWake(pendingDeletions: Int) -> Instant {
+        if isBatch(pendingDeletions) { return isCommitting ? .distantFuture : .distantPast }
+        let step = isCompacting ? nextCompactionStep : .distantFuture
+        guard !isCommitting, unfrozenEntries > 0 || !commitWaiters.isEmpty else { return step }
+        return min(step, nextCommit)
+    }
+
+    @inline(__always) func isCompactionStepDue(pendingDeletions: Int, now: Instant) -> Bool {
+        isCompacting && now >= nextCompactionStep && !isBatch(pendingDeletions)
+    }
+
+    /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the
+    /// backend holds in memory until it commits. A large commit would also delay the log's writes to the disk. Under
+    /// load the batch grows, so that a compaction deletes faster than clients write.
+    @inline(__always) private func isBatch(_ deletions: Int) -> Bool {
+        deletions >= max(configuration.compactionBatch, 2 * min(unfrozenEntries, configuration.backendBatchRecords))
+    }
+
+    /// A compaction must delete at least twice as fast as clients write, however late their writes are.
+    @inline(__always) private var nextCompactionStep: Instant {
+        entriesSinceCompactionStep >= configuration.compactionBatch / 2
+            ? compactionPausesUntil : max(compactionPausesUntil, compactionGivesWayUntil)
+    }
+
+    /// Whether to commit now. If so, the next interval begins.
+    mutating func takeDueCommit(pendingDeletions: Int, now: Instant) -> Bool {
+        guard !isCommitting,
+            now >= nextCommit || isBatch(pendingDeletions) || unfrozenEntries >= configuration.backendBatchRecords
+                || unfrozenBytes >= configuration.backendBatchBytes
+        else { return false }
+        nextCommit = now + configuration.backendInterval
+        return true
+    }
+
+    // MARK: Commits
 
     mutating func applied(bytes: Int) {
         unfrozenEntries += 1
@@ -39,37 +108,115 @@ struct BackendSchedule {
         unfrozenBytes += bytes
     }
 
-    mutating func frozen(withDeletions: Bool, now: Instant) {
-        isCommittingDeletions = withDeletions
-        frozenBytes = unfrozenBytes
-        unfrozenBytes = 0
-        unfrozenEntries = 0
-        committingSince = now
+    /// Makes the next commit due at once.
+    mutating func requestCommit() { nextCommit = .distantPast }
+
+    /// Holds a response until the next commit has ended. The one in progress may not hold everything applied.
+    ///
+    /// - Returns: false if too many requests wait.
+    mutating func holdUntilCommitted(_ response: PendingResponse) -> Bool {
+        guard commitWaiters.count < configuration.maxCommitWaiters else { return false }
+        commitWaiters.append(response)
+        requestCommit()
+        return true
     }
 
-    mutating func committed() {
+    mutating func beginCommit(deletions: Int, now: Instant) {
+        precondition(!isCommitting, "a commit begins while one of \(frozenBytes) bytes is in progress")
+        committingSince = now
+        isCommittingDeletions = deletions > 0
+        frozenBytes = exchange(&unfrozenBytes, with: 0)
+        unfrozenEntries = 0
+        compaction?.records += deletions
+        if !isCompacting { compaction?.isCommitting = true }
+        let covered = takeCoveredWaiters()
+        committingWaiters += covered
+    }
+
+    /// Takes the place of a commit if the backend already has everything.
+    mutating func skipCommit(now: Instant) -> Completion {
+        Completion(responses: takeCoveredWaiters(), logEvent: isCompacting ? nil : endCompaction(now: now))
+    }
+
+    mutating func committed(now: Instant) -> Completion {
+        endCommit()
+        let logEvent = compaction?.isCommitting == true ? endCompaction(now: now) : nil
+        return Completion(responses: exchange(&committingWaiters, with: []), logEvent: logEvent)
+    }
+
+    /// Ends the commit in progress without completing its waiters.
+    mutating func endCommit() {
         frozenBytes = 0
         committingSince = nil
         isCommittingDeletions = false
     }
 
+    /// What the log may delete now that the backend holds `applied`; nil if the last release is too recent.
+    mutating func releaseLog(through applied: WALSnapshot, commitIndex: LogIndex) -> LogRelease? {
+        guard applied.index >= releasedIndex &+ configuration.snapshotCount else { return nil }
+        releasedIndex = applied.index
+        let keepFrom = applied.index > configuration.catchUpEntries ? applied.index - configuration.catchUpEntries : 1
+        return LogRelease(applied: applied, keepFrom: keepFrom, commit: commitIndex)
+    }
+
     /// A snapshot has replaced the state, so nothing in memory waits for a commit any more.
-    mutating func restarted(at index: LogIndex) {
+    ///
+    /// - Returns: the responses that waited for a compaction of the old state.
+    mutating func restart(at index: LogIndex) -> [PendingResponse] {
         unfrozenEntries = 0
         unfrozenBytes = 0
         releasedIndex = index
         isCompacting = true
+        return exchange(&compactionWaiters, with: [])
     }
-}
 
-/// A compaction whose records are not all deleted from the backend yet.
-struct ActiveCompaction {
-    var revision: Int64
-    var by: Requester
-    var since: Instant
-    /// How many compactions this one stands for. A later compaction replaces an unfinished earlier one.
-    var requests = 1
-    var records = 0
-    /// The commit in progress contains the last deletions.
-    var isCommitting = false
+    mutating func takeAllWaiters() -> [PendingResponse] {
+        exchange(&committingWaiters, with: []) + exchange(&compactionWaiters, with: [])
+            + exchange(&commitWaiters, with: [])
+    }
+
+    /// The waiters that a commit of the present state completes.
+    private mutating func takeCoveredWaiters() -> [PendingResponse] {
+        let compacted = isCompacting ? [] : exchange(&compactionWaiters, with: [])
+        return compacted + exchange(&commitWaiters, with: [])
+    }
+
+    // MARK: Compactions
+
+    mutating func beginCompaction() { isCompacting = true }
+
+    /// Reports the compaction to the operator once its records are deleted.
+    mutating func reportWhenCompacted(revision: Int64, by requester: Requester, now: Instant) {
+        var latest = compaction ?? Compaction(revision: revision, by: requester, since: now)
+        latest.revision = revision
+        latest.by = requester
+        latest.requests += 1
+        latest.isCommitting = false
+        compaction = latest
+    }
+
+    mutating func holdUntilCompacted(_ response: PendingResponse) { compactionWaiters.append(response) }
+
+    /// - Parameter isScanning: whether the compaction only looks for records so far, which needs no pause.
+    mutating func compactionStepped(hasMore: Bool, isScanning: Bool, now: Instant) {
+        precondition(isCompacting, "a step without a compaction at \(now.uptime)")
+        entriesSinceCompactionStep = 0
+        if !hasMore {
+            isCompacting = false
+            if !compactionWaiters.isEmpty { requestCommit() }
+        } else if !isScanning {
+            compactionPausesUntil = now + configuration.compactionPause
+        }
+    }
+
+    mutating func slowDownCompaction(by factor: Double, now: Instant) {
+        compactionGivesWayUntil = max(now, compactionPausesUntil) + configuration.compactionPause * factor
+    }
+
+    private mutating func endCompaction(now: Instant) -> NodeLogEvent? {
+        guard let done = compaction.take() else { return nil }
+        return .compacted(
+            revision: done.revision, records: done.records, requests: done.requests, took: now - done.since, by: done.by
+        )
+    }
 }

@@ -1,0 +1,156 @@
+import MoonraftBase
+import MoonraftRaftCore
+
+/// All work on the backend, and the rules by which one kind waits for another.
+///
+/// - The installation of a snapshot and a defragmentation both replace the backend's file. They exclude each other, and
+///   wait for the commit in progress. The snapshot has priority, because this member needs it.
+/// - A defragmentation waits for the end of a compaction; otherwise it would copy records that are about to be deleted.
+/// - An outgoing snapshot needs a commit of everything applied, and only one commit runs at a time.
+struct BackendWork {
+    enum Job {
+        case install
+        case sendSnapshots
+        /// This member can no longer send the queued snapshots.
+        case cancelSnapshots
+        case defragment
+    }
+
+    /// What the choice of a job depends on outside the backend.
+    struct Situation {
+        var isLeader: Bool
+        var isRepairing: Bool
+        /// The log is durable up to this index.
+        var stableIndex: LogIndex
+        /// Whether the host will get a commit together with the job.
+        var hasNewCommit: Bool
+    }
+
+    // These two keep their own state private.
+    var schedule: BackendSchedule
+    var outgoingSnapshots: OutgoingSnapshots
+
+    private(set) var installation: Installation?
+    private let maxDefragmentationWaiters: Int
+    /// The requests that the next defragmentation completes, and those that the running one does.
+    private var nextDefragmentation: [any ResponseWaiter] = []
+    private var runningDefragmentation: [any ResponseWaiter] = []
+    private var autoCompactor: AutoCompactor
+    private var quotaCompactor: QuotaCompactor
+    /// The last entry that the archive of backups has; nil without an archive. The log keeps it and the later ones if it can.
+    private(set) var archivedIndex: LogIndex?
+    /// See ``AppliedLog/compactedIndex``.
+    private(set) var compactedIndex: LogIndex = 0
+
+    init(_ configuration: ReplicaConfiguration, appliedIndex: LogIndex, compactRevision: Int64, now: Instant) {
+        // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
+        schedule = BackendSchedule(configuration, appliedIndex: appliedIndex, isCompacting: compactRevision > 0)
+        outgoingSnapshots = OutgoingSnapshots(configuration)
+        maxDefragmentationWaiters = configuration.maxCommitWaiters
+        autoCompactor = AutoCompactor(configuration.autoCompaction, now: now)
+        quotaCompactor = QuotaCompactor(configuration.quotaCompaction)
+        archivedIndex = configuration.archivesEntries ? 0 : nil
+    }
+
+    /// Whether ``next(_:)`` is worth a call. Every turn asks this.
+    @inline(__always) var hasJobs: Bool { isInstalling || outgoingSnapshots.hasQueued || !nextDefragmentation.isEmpty }
+
+    /// The job that may begin now.
+    func next(_ situation: Situation) -> Job? {
+        let isFileIdle = !schedule.isCommitting && !isDefragmenting
+        let awaitsSnapshot = isInstalling || situation.isRepairing
+        if isFileIdle, installation?.mayLoad(stableIndex: situation.stableIndex) == true { return .install }
+        if outgoingSnapshots.hasQueued {
+            if awaitsSnapshot || !situation.isLeader { return .cancelSnapshots }
+            if !schedule.isCommitting || situation.hasNewCommit { return .sendSnapshots }
+        }
+        if !nextDefragmentation.isEmpty, isFileIdle, !awaitsSnapshot, !schedule.isCompacting { return .defragment }
+        return nil
+    }
+
+    // MARK: Installing a snapshot
+
+    @inline(__always) var isInstalling: Bool { installation != nil }
+
+    mutating func accept(_ snapshot: Installation) {
+        precondition(!isInstalling, "the snapshot at \(snapshot.metadata.index) is accepted during an installation")
+        installation = snapshot
+    }
+
+    mutating func markerHandedOut(_ marker: SnapshotMetadata, sequence: UInt64) {
+        precondition(isInstalling, "a marker for \(marker.index) without its snapshot")
+        installation?.markerHandedOut(marker, sequence: sequence)
+    }
+
+    mutating func persisted(through sequence: UInt64) { installation?.persisted(through: sequence) }
+
+    /// Begins ``Job/install``, and returns the snapshot that the host must load.
+    mutating func beginInstallation() -> SnapshotMetadata? {
+        precondition(
+            !schedule.isCommitting && !isDefragmenting,
+            "a snapshot replaces a busy file: commit \(schedule.isCommitting), defragmentation \(isDefragmenting)")
+        installation?.beginLoading()
+        return installation?.metadata
+    }
+
+    /// - Returns: the responses that waited for a compaction of the old state.
+    mutating func endInstallation() -> [PendingResponse] {
+        guard let done = installation.take(), done.isLoading else {
+            preconditionFailure("an installation ends before it has begun")
+        }
+        return schedule.restart(at: done.metadata.index)
+    }
+
+    // MARK: Defragmentation
+
+    var isDefragmenting: Bool { !runningDefragmentation.isEmpty }
+
+    /// - Returns: false if too many requests wait.
+    mutating func requestDefragmentation(_ waiter: any ResponseWaiter) -> Bool {
+        guard nextDefragmentation.count < maxDefragmentationWaiters else { return false }
+        nextDefragmentation.append(waiter)
+        return true
+    }
+
+    /// Begins ``Job/defragment``.
+    mutating func beginDefragmentation() {
+        precondition(
+            !isDefragmenting && !isInstalling,
+            "a defragmentation of a busy file: installation \(isInstalling), defragmentation \(isDefragmenting)")
+        runningDefragmentation = exchange(&nextDefragmentation, with: [])
+    }
+
+    /// Returns the requests that the outcome completes. Those of an interrupted defragmentation wait for the next one.
+    mutating func endDefragmentation(_ outcome: DefragmentationOutcome) -> [any ResponseWaiter] {
+        let waiters = exchange(&runningDefragmentation, with: [])
+        guard outcome == .interrupted else { return waiters }
+        nextDefragmentation = waiters + nextDefragmentation
+        return []
+    }
+
+    mutating func takeDefragmentationWaiters() -> [any ResponseWaiter] {
+        exchange(&nextDefragmentation, with: []) + exchange(&runningDefragmentation, with: [])
+    }
+
+    // MARK: Retention
+
+    /// The revision to which the leader compacts now because of the history's age or length.
+    mutating func dueAutoCompaction(currentRevision: Int64, compactRevision: Int64, now: Instant) -> Int64? {
+        guard let target = autoCompactor.tick(now: now, currentRevision: currentRevision) else { return nil }
+        return target > compactRevision ? target : nil
+    }
+
+    /// The revision to which the leader compacts now because of the quota.
+    mutating func dueQuotaCompaction(
+        usedBytes: Int64, quotaBytes: Int64?, currentRevision: Int64, compactRevision: Int64, now: Instant
+    ) -> Int64? {
+        if schedule.isCompacting { return nil }
+        return quotaCompactor.tick(
+            now: now, usedBytes: usedBytes, quotaBytes: quotaBytes, currentRevision: currentRevision,
+            compactRevision: compactRevision)
+    }
+
+    mutating func archived(through index: LogIndex) { archivedIndex = index }
+
+    mutating func logCompacted(through index: LogIndex) { compactedIndex = index }
+}
