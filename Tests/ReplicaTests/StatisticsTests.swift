@@ -43,7 +43,7 @@ import Testing
         try cluster.pass(ticks: 3)
         #expect(try cluster.lag(of: 3) == FollowerLag(member: 3, entries: 0, since: nil))
         try cluster.elect(2)
-        #expect(try cluster.replica(1).reportedLag.isEmpty)
+        #expect(try cluster.replica(1).leaderState.reportedLag.isEmpty)
     }
 
     @Test func theAgesOfEntriesStayWithinTheirBound() {
@@ -87,6 +87,6 @@ extension Cluster {
     /// The leader's last report about a member.
     fileprivate func lag(of id: MemberID) throws -> FollowerLag? {
         let leader = try #require(ids.first { members[$0]?.replica?.role == .leader })
-        return try replica(leader).reportedLag.first { $0.member == id }
+        return try replica(leader).leaderState.reportedLag.first { $0.member == id }
     }
 }

@@ -36,7 +36,7 @@ extension Replica {
         // for followers and for the archive of backups.
         compactLog(through: last.index)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
-            hasAppliedInTerm = true
+            leaderState.firstEntryApplied(term: last.term)
             takeOverLeases(now)
             changes.isDue = true
             publish(now)
@@ -70,7 +70,7 @@ extension Replica {
                 return false
             }
             if machine.hasFailedOnDamage { failedOnDamage(entry) }
-            if entry.index == hashReporter.awaitedIndex { reportHash() }
+            if integrity.isHashDue(after: entry.index) { reportHash() }
             let queued = proposals.takeProposal(index: entry.index, term: entry.term, tag: tag)
             if entry.data.isEmpty { return true }
             note(result)
@@ -80,7 +80,7 @@ extension Replica {
                     index: entry.index, term: entry.term, kind: Command.kind(of: entry.data), result: result))
         case .configChange:
             applyChange(entry)
-            if entry.index == hashReporter.awaitedIndex { reportHash() }
+            if integrity.isHashDue(after: entry.index) { reportHash() }
         }
         return true
     }

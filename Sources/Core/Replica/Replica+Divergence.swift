@@ -11,17 +11,17 @@ extension Replica {
 
     func hashRequested(_ request: HashRequest) {
         guard !awaitsSnapshot else { return }
-        if hashReporter.isConfirmed(by: request), machine.origin != raft.id {
+        let isConfirmed = integrity.receive(request, appliedIndex: machine.appliedIndex)
+        if isConfirmed, machine.origin != raft.id {
             machine.origin = raft.id
             backend.schedule.applied(bytes: 0)
         }
-        hashReporter.receive(request, appliedIndex: machine.appliedIndex)
-        if hashReporter.awaitedIndex == machine.appliedIndex { reportHash() }
+        if integrity.isHashDue(after: machine.appliedIndex) { reportHash() }
     }
 
     /// Runs directly after the requested entry has been applied.
     func reportHash() {
-        let step = hashReporter.respond(
+        let step = integrity.hash(
             runningHash: machine.runningHash, origin: machine.origin, revision: machine.store.currentRevision,
             compactRevision: machine.store.compactRevision)
         switch step {
@@ -32,21 +32,19 @@ extension Replica {
     }
 
     func historyHashed(_ job: HistoryHashJob, hash: UInt32) {
-        if let report = hashReporter.finish(job, hash: hash) { send(report) }
+        if let report = integrity.finish(job, hash: hash) { send(report) }
     }
 
-    /// The hash of a damaged copy must not count for any majority.
     private func send(_ report: HashReport) {
-        guard !isDamaged, let leader = raft.leader else { return }
-        // The leader's own report waits for the next tick, because a comparison can halt it in the middle of a batch.
-        if leader == raft.id { ownHashReports.append(report) } else { send(.hashReport(report), to: leader) }
+        guard let leader = raft.leader else { return }
+        if leader == raft.id { integrity.keepOwnReport(report) } else { send(.hashReport(report), to: leader) }
     }
 
     // MARK: The leader
 
     /// Runs at each tick.
     func compareHashes(_ now: Instant) {
-        for report in exchange(&ownHashReports, with: []) { compare(report, of: raft.id, now: now) }
+        for report in integrity.takeOwnReports() { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
         let peers = raft.progress.filter {
             participation.info(of: $0.id)?.comparesHashes == true
@@ -55,7 +53,7 @@ extension Replica {
         let situation = HashComparison.Situation(
             lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, voters: raft.confState.voters,
             current: current.map(\.id) + [raft.id])
-        guard !peers.isEmpty, let request = hashComparison.nextRequest(situation, now: now) else { return }
+        guard !peers.isEmpty, let request = integrity.comparison.nextRequest(situation, now: now) else { return }
         for peer in peers { send(.hashRequest(request), to: peer.id) }
         hashRequested(request)
     }
@@ -66,7 +64,7 @@ extension Replica {
             return
         }
         statistics.hashComparisons &+= 1
-        switch hashComparison.add(report, of: member, now: now) {
+        switch integrity.comparison.add(report, of: member, now: now) {
         case .open: break
         case .outvoted(let members):
             for member in members where !machine.hasCorruptAlarm {

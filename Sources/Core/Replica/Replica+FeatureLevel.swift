@@ -6,7 +6,7 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Whether a command that needs this level may enter the log now. It may directly follow the entry that raises the level.
-    func mayUse(_ level: FeatureLevel) -> Bool { level <= max(machine.featureLevel, proposedFeatureLevel) }
+    func mayUse(_ level: FeatureLevel) -> Bool { level <= max(machine.featureLevel, leaderState.proposedFeatureLevel) }
 
     /// The highest level that every member supports and permits. A member that is not connected permits none, because
     /// somebody may be taking it back to an earlier release.
@@ -26,7 +26,7 @@ extension Replica {
         guard !mayUse(.newest), !raft.hasUnappliedChange else { return }
         let level = commonFeatureLevel
         guard !mayUse(level) else { return }
-        let before = exchange(&proposedFeatureLevel, with: level)
-        if !proposeOwn([Command.raiseFeatureLevel(to: level)], now: now) { proposedFeatureLevel = before }
+        let before = leaderState.raiseFeatureLevel(to: level)
+        if !proposeOwn([Command.raiseFeatureLevel(to: level)], now: now) { leaderState.revertFeatureLevel(to: before) }
     }
 }

@@ -49,7 +49,7 @@ extension Replica {
         do throws(ProposalError) {
             let admitted = space.admitted(of: entries)
             if !admitted.isEmpty { _ = try append(admitted) }
-            quotaLedger.charge(space.cost, through: raft.lastIndex)
+            leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
             postpone(space.postponed, of: request)
         } catch {
             switch error {

@@ -7,26 +7,11 @@ import MoonraftRaftCore
 extension Replica {
     /// Runs at each tick.
     func noteLag(_ now: Instant) {
-        guard raft.role == .leader, raft.progress.count > 1 else {
-            logAges = LogAges()
-            return report([])
+        let followers = raft.role == .leader && raft.progress.count > 1 ? raft.progress.filter { $0.id != raft.id } : []
+        let positions = followers.map { (member: $0.id, index: $0.reported) }
+        if let lag = leaderState.updateLag(of: positions, lastIndex: raft.lastIndex, now: now) {
+            effects.followerLag = lag
         }
-        let others = raft.progress.filter { $0.id != raft.id }
-        logAges.forget(through: others.map(\.reported).min() ?? 0)
-        logAges.note(raft.lastIndex, at: now)
-        report(
-            others.map { member in
-                let missing = raft.lastIndex - min(raft.lastIndex, member.reported)
-                return FollowerLag(
-                    member: member.id, entries: missing,
-                    since: missing == 0 ? nil : logAges.time(of: member.reported + 1))
-            })
-    }
-
-    private func report(_ lag: [FollowerLag]) {
-        guard lag != reportedLag else { return }
-        reportedLag = lag
-        effects.followerLag = lag
     }
 
     /// Counts the heartbeats of this tick as late if it comes more than two intervals after the last one, as etcd

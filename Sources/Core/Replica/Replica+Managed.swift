@@ -44,7 +44,7 @@ extension Replica {
             plan.isLearnerStalled = now - (management.learner?.at ?? now) > election * Self.learnerPatience
         }
         plan.doMembersDiffer = machine.hasCorruptAlarm
-        if !plan.wantsToShrink { hashComparison.forgetVerification() }
+        if !plan.wantsToShrink { integrity.comparison.forgetVerification() }
         // A new leader has not heard from every member that is up.
         guard isSoleVoter || now - management.roleChangedAt >= election,
             changes.isEmpty, raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep,
@@ -64,7 +64,7 @@ extension Replica {
         return MembershipPlan.Observed(
             member: member, isReachable: isReachable(member.id),
             isCaughtUp: raft.hasReplicated(management.mark.index, to: member.id), isStopping: reported.isStopping,
-            wanted: reported.wanted, isVerified: hashComparison.verified.contains(member.id))
+            wanted: reported.wanted, isVerified: integrity.comparison.verified.contains(member.id))
     }
 
     /// - Returns: what was begun, for the log; nil if there is nothing to report yet.
@@ -81,7 +81,7 @@ extension Replica {
         case .remove(let id, .unwanted(let size)):
             return propose(.remove(id), "removing \(view.describe(id)), which is not among the \(size) wanted members")
         case .verify:
-            guard hashComparison.requestVerification() else { return nil }
+            guard integrity.comparison.requestVerification() else { return nil }
             return "a shrink waits until the members have verified their databases"
                 + (mayUse(.version06) ? "" : ", which needs version 0.6 or later")
         case .handOver(let target):

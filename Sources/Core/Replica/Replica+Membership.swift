@@ -11,7 +11,7 @@ extension Replica {
     func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: Instant) {
         let list = ChangeList(changes)
         // A new member could not get a snapshot of damaged data.
-        guard let encoded = list.encoded, !health.isUnrepairable, serving.level != .nothing else {
+        guard let encoded = list.encoded, !integrity.isUnrepairable, serving.level != .nothing else {
             return respond(requester, .rejected(.unhealthyCluster))
         }
         if raft.role == .leader {

@@ -185,11 +185,10 @@ extension Replica {
 
     /// Runs at each tick of a leader.
     func recordHistory(_ now: Instant) {
-        guard now >= nextHistoryProposal, machine.history.isPending || participation.hasRivals, mayUse(.version06),
-            let history = historySummary
+        guard machine.history.isPending || participation.hasRivals, mayUse(.version06),
+            let history = historySummary,
+            let lastCheck = leaderState.beginHistoryCheck(interval: configuration.electionTimeout, now: now)
         else { return }
-        let lastCheck = nextHistoryProposal - configuration.electionTimeout
-        nextHistoryProposal = now + configuration.electionTimeout
         if machine.history.isPending {
             let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)

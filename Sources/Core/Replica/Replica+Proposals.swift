@@ -19,7 +19,9 @@ extension Replica {
             for position in space.postponed { proposals.park(.proposal(batch[position])) }
             if !space.postponed.isEmpty { proposals.backOff(term: raft.term, until: ticker.nextTick) }
             let fitting = space.admitted(of: batch)
-            if !fitting.isEmpty, proposeHere(fitting) { quotaLedger.charge(space.cost, through: raft.lastIndex) }
+            if !fitting.isEmpty, proposeHere(fitting) {
+                leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
+            }
         } else if let leader = raft.leader, leader != raft.id, liveness.isConnected(leader) {
             forward(batch, to: leader)
         } else {
@@ -95,12 +97,12 @@ extension Replica {
 
     /// Appends commands to the leader's log. The first one of each second gets the time (`RevisionTimes`).
     func append(_ entries: consuming [[UInt8]]) throws(ProposalError) -> Range<LogIndex> {
-        guard let second = wallClockSecond, second != stampedSecond, machine.featureLevel >= .version06,
+        guard let second = wallClockSecond, leaderState.needsStamp(second: second), machine.featureLevel >= .version06,
             let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
         else { return try raft.propose(entries) }
         Command.stamp(&entries[0], second: second)
         let range = try raft.propose(entries)
-        stampedSecond = second
+        leaderState.stamped(second: second)
         return range
     }
 

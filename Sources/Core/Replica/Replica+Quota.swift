@@ -32,7 +32,7 @@ extension Replica {
         updateQuotaLedger()
         var budget = QuotaBudget(
             quotaBytes: quota, measuredBytes: machine.storageBytes,
-            unmeasuredBytes: Int64(pendingBytes) + quotaLedger.unappliedCost, isCompacting: isCompacting)
+            unmeasuredBytes: Int64(pendingBytes) + leaderState.quotaLedger.unappliedCost, isCompacting: isCompacting)
         // Behind an alarm, writes need no space: they fail at apply.
         var isBehindAlarm = machine.hasNoSpaceAlarm
         for (position, entry) in entries.enumerated() {
@@ -54,14 +54,14 @@ extension Replica {
     }
 
     private func updateQuotaLedger() {
-        if quotaLedger.term != raft.term {
+        if leaderState.quotaLedger.term != raft.term {
             // A new leader inherits the unapplied entries of its predecessors.
-            quotaLedger = QuotaLedger(term: raft.term)
+            leaderState.quotaLedger = QuotaLedger(term: raft.term)
             for index in stride(from: machine.appliedIndex + 1, through: raft.lastIndex, by: 1) {
                 guard let entry = raft.log.entry(at: index), entry.kind == .normal else { continue }
-                quotaLedger.charge(QuotaCost.entry(entry.data, store: machine.store), through: index)
+                leaderState.quotaLedger.charge(QuotaCost.entry(entry.data, store: machine.store), through: index)
             }
         }
-        quotaLedger.release(through: machine.appliedIndex)
+        leaderState.quotaLedger.release(through: machine.appliedIndex)
     }
 }

@@ -12,10 +12,10 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Whether this member waits for a good copy of the database. It must not serve clients meanwhile.
-    package var isRepairing: Bool { health.isRepairing }
+    package var isRepairing: Bool { integrity.isRepairing }
 
     /// Whether the database is damaged, with or without a repair.
-    package var isDamaged: Bool { health.isDamaged }
+    package var isDamaged: Bool { integrity.isDamaged }
 
     /// Runs at each tick.
     func checkIntegrity(_ now: Instant) {
@@ -27,9 +27,17 @@ extension Replica {
         guard isRepairing else { return }
         followMembershipWhileHalted()
         seekRepair(now)
-        if !backend.isInstalling, let duration = health.takeOverdueReport(now: now) {
+        if !backend.isInstalling, let duration = integrity.takeOverdueReport(now: now) {
             effects.logEvents.append(
                 .repairWaits(since: duration, leader: raft.leader.map(name), isLeader: role == .leader))
+        }
+    }
+
+    /// Runs at each tick.
+    func reportLogRepair(_ now: Instant) {
+        let awaited = raft.isLogIncomplete && raft.leader == nil ? raft.awaitedVoters.map(name) : []
+        if let logEvent = integrity.followLogRepair(isLogIncomplete: raft.isLogIncomplete, awaited: awaited, now: now) {
+            effects.logEvents.append(logEvent)
         }
     }
 
@@ -45,21 +53,21 @@ extension Replica {
         if case .failedCommit = damage { backend.schedule.endCommit() }
         // A file that is being replaced no longer matters.
         if backend.installation?.isLoading == true { return }
-        if isRepairing { return }
-        guard isSoleVoter else {
-            report(damage, isRepairable: true)
-            return halt(now)
+        let finding = integrity.found(damage, isSoleVoter: isSoleVoter, now: now, keys: machine.store.keys(at:))
+        effects.logEvents += finding.logEvents
+        if !finding.logEvents.isEmpty { statistics.damageFindings &+= 1 }
+        switch finding.reaction {
+        case .proceed: break
+        case .halt: halt(now)
+        case .exit(let reason): effects.fatal = reason
         }
-        if case .failedCommit(let reason) = damage { return effects.fatal = reason }
-        report(damage, isRepairable: false)
-        health.markUnrepairable()
     }
 
     /// Handles an entry that has changed nothing on a sole voter, because its outcome depends on a damaged record.
     func failedOnDamage(_ entry: Entry) {
         // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
         backend.schedule.requestCommit()
-        guard entry.index <= lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
+        guard integrity.mayBeReplay(entry.index), entry.index > machine.forcedMembershipIndex else { return }
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
             been acknowledged. Restore a backup, or start once with --force-new-cluster to skip it; see "A damaged \
@@ -67,36 +75,10 @@ extension Replica {
             """
     }
 
-    /// The scrub has read the whole file without finding damage. On a sole voter, a compaction may have deleted it.
-    func foundNoDamage(_ now: Instant) {
-        guard health.isUnrepairable, !isRepairing else { return }
-        health.markIntact(now: now)
-        effects.logEvents.append(.damageGone)
-    }
-
-    private func report(_ damage: Damage, isRepairable: Bool) {
-        switch damage {
-        case .records(let revisions):
-            let new = health.unreported(revisions)
-            if new.isEmpty { return }
-            let keys = machine.store.keys(at: Set(new))
-            for revision in new {
-                effects.logEvents.append(
-                    .recordDamaged(revision: revision.main, key: keys[revision], isRepairable: isRepairable))
-            }
-        case .file(let reason), .failedCommit(let reason):
-            if health.isUnrepairable { return }
-            effects.logEvents.append(.databaseDamaged(reason: reason, isRepairable: isRepairable))
-        }
-        statistics.damageFindings &+= 1
-    }
-
     private func halt(_ now: Instant) {
-        health.beginRepair(now: now)
-        hashReporter.databaseChanged()
         effects.logEvents.append(.repairStarted)
         raft.halt()
-        hasAppliedInTerm = false
+        leaderState.halt()
         machine.demote()
         if backend.isDefragmenting { effects.interruptDefragmentation = true }
         // The other members may still apply these requests, as after a stop.
@@ -116,7 +98,7 @@ extension Replica {
             if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
             return
         }
-        guard !backend.isInstalling, let leader = raft.leader, health.takeRequest(now: now) else {
+        guard !backend.isInstalling, let leader = raft.leader, integrity.takeRepairRequest(now: now) else {
             return
         }
         // The file of an earlier repair may go only if an intact copy is about to arrive.
@@ -131,8 +113,7 @@ extension Replica {
 
     /// Runs after each installed snapshot.
     func stateReplaced(_ now: Instant) {
-        hashReporter.databaseChanged()
-        guard let duration = health.markIntact(now: now) else { return }
+        guard let duration = integrity.snapshotInstalled(now: now) else { return }
         statistics.repairs &+= 1
         effects.logEvents.append(.repairFinished(revision: machine.store.currentRevision, took: duration))
     }
@@ -160,12 +141,12 @@ extension Replica {
     private func repair(_ peer: MemberID, from index: LogIndex, now: Instant) {
         guard raft.role == .leader, let progress = raft.progress.first(where: { $0.id == peer }) else { return }
         raft.report(peer, isHalted: true)
-        repairRequests.received(from: peer, now: now)
+        leaderState.repairRequests.received(from: peer, now: now)
         // A snapshot that Raft has asked for repairs the member too.
         if case .snapshot = progress.state { return }
         // While the members differ, the damaged one may be the only one that is right.
         guard !isDamaged, !machine.hasCorruptAlarm, hasAppliedInTerm, raft.appliedIndex >= index,
-            repairRequests.beginTransfer(to: peer, now: now)
+            leaderState.repairRequests.beginTransfer(to: peer, now: now)
         else { return }
         effects.logEvents.append(.repairRequested(name(peer)))
         let metadata = SnapshotMetadata(index: raft.appliedIndex, term: machine.appliedTerm, confState: raft.confState)
@@ -175,13 +156,16 @@ extension Replica {
     /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.
     private func forgetRepairedPeers(_ now: Instant) {
         let deadline = now - configuration.electionTimeout * 2
-        for peer in repairRequests.takeRepaired(silentSince: deadline) { raft.report(peer, isHalted: false) }
+        for peer in leaderState.repairRequests.takeRepaired(silentSince: deadline) {
+            raft.report(peer, isHalted: false)
+        }
     }
 
     /// Ignores the member's requests for a while. After a success they were sent before the snapshot arrived.
     func repairTransferEnded(to peer: MemberID, succeeded: Bool, now: Instant) {
         let retry = configuration.repairRetry
-        repairRequests.transferEnded(to: peer, nextAt: now + (succeeded ? configuration.tickInterval : retry))
+        leaderState.repairRequests.transferEnded(
+            to: peer, nextAt: now + (succeeded ? configuration.tickInterval : retry))
     }
 
     // MARK: The membership outside the database

@@ -40,8 +40,8 @@ extension Replica {
 
     /// Runs at each tick. Adapts the rate and repeats failed transfers.
     func advanceSnapshots(_ now: Instant) {
-        if let latency = pace.takeLatency() { backend.outgoingSnapshots.observe(latency) }
-        if let waited = pace.waited(now: now) { backend.outgoingSnapshots.observe(waited) }
+        if let latency = leaderState.pace.takeLatency() { backend.outgoingSnapshots.observe(latency) }
+        if let waited = leaderState.pace.waited(now: now) { backend.outgoingSnapshots.observe(waited) }
         backend.outgoingSnapshots.tick(isTransferring: isSendingSnapshots)
         paceSnapshots(now)
         for peer in backend.outgoingSnapshots.takeDueRetries(now: now) {
@@ -49,13 +49,13 @@ extension Replica {
         }
     }
 
-    private var isSendingSnapshots: Bool { raft.isSendingSnapshots || repairRequests.isTransferring }
+    private var isSendingSnapshots: Bool { raft.isSendingSnapshots || leaderState.repairRequests.isTransferring }
 
     func paceSnapshots(_ now: Instant) {
         var exempt: (awaited: [MemberID], pressed: [MemberID])?
         if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
-            let isStalled = pace.waited(now: now) ?? .zero > configuration.electionTimeout
+            let isStalled = leaderState.pace.waited(now: now) ?? .zero > configuration.electionTimeout
             exempt = (raft.awaitedSnapshots { !isStalled && liveness.isConnected($0) }, raft.pressedSnapshots)
         }
         if let changed = backend.outgoingSnapshots.updatePace(exempt: exempt) { effects.snapshotPace = changed }

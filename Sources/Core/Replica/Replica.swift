@@ -38,53 +38,32 @@ package final class Replica {
     var proposals: ProposalTracker
     var reads = ReadIndexQueue()
     var backend: BackendWork
+    var leaderState = LeaderState()
+    var integrity: Integrity
     var participation: Participation
     /// When this member starts the first election of a new cluster; nil if it does not.
     var firstElectionAt: Instant?
     /// What only an operator can do to make this member serve; nil if there is nothing.
     package internal(set) var advice: String?
     var management = Management()
-    var logRepair: LogRepair?
     /// The leader of the last soft state. Needed to count leader changes as etcd does.
     private var seenLeader: MemberID?
-    /// The ages of log entries, to report how far followers are behind.
-    var logAges = LogAges()
-    /// The last reported lag of the followers.
-    var reportedLag: [FollowerLag] = []
 
     // Times on the host's clock.
     /// The wall clock in seconds since 1970, which the host sets before each turn. Without it entries get no times.
     package var wallClockSecond: Int64?
-    /// The time of the last entry that this member has given one.
-    var stampedSecond: Int64?
 
     // Leadership.
     var leadership: Leadership
-    /// Whether this leader has applied an entry of its current term.
-    package internal(set) var hasAppliedInTerm = false
-    var pace = CommitPacer()
     var publishAt: Instant = .distantPast
-    var nextHistoryProposal: Instant = .distantPast
-    /// The level that this leader has put into its log in this term.
-    var proposedFeatureLevel = FeatureLevel.oldest
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
     /// The members as last reported to the operator.
     var reportedMembers: [Member]
-    var quotaLedger = QuotaLedger()
 
     // Backend.
-    var activation: ActivationWatch?
 
     // Integrity.
-    var health: DatabaseHealth
-    var repairRequests = RepairRequests()
-    var hashComparison: HashComparison
-    var hashReporter = HashReporter()
-    /// The leader's reports to itself, until the next tick.
-    var ownHashReports: [HashReport] = []
-    /// The entries up to here may have been applied in an earlier run.
-    let lastIndexAtStart: LogIndex
     /// The last content of the `MembershipStore`.
     var savedMembership: SavedMembership?
 
@@ -120,9 +99,8 @@ package final class Replica {
         leases = LeaseSchedule(tickInterval: configuration.tickInterval, now: now)
         backend = BackendWork(
             configuration, appliedIndex: machine.appliedIndex, compactRevision: machine.store.compactRevision, now: now)
-        health = DatabaseHealth(electionTimeout: configuration.electionTimeout)
-        hashComparison = HashComparison(configuration, compactRevision: machine.store.compactRevision, now: now)
-        lastIndexAtStart = raft.lastIndex
+        integrity = Integrity(
+            configuration, lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, now: now)
         self.savedMembership = savedMembership
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
@@ -194,7 +172,7 @@ package final class Replica {
         case .defragmented(let outcome): defragmented(outcome)
         case .historyHashed(let job, let hash): historyHashed(job, hash: hash)
         case .damaged(let damage): found(damage, now: now)
-        case .scrubbed: foundNoDamage(now)
+        case .scrubbed: if integrity.foundNoDamage(now: now) { effects.logEvents.append(.damageGone) }
         case .followedKeys(let keys): leases.follow(keys)
         case .wantedMembers(let wanted): want(wanted)
         case .joinRequest(let request): handle(request, now: now)
@@ -256,7 +234,7 @@ package final class Replica {
         if proposals.hasQueued { propose(now: now) }
         if reads.isRoundDue { confirm(now: now) }
         if !changes.isEmpty { proposeChanges() }
-        raft.gathersEntries = pace.isQuick(
+        raft.gathersEntries = leaderState.pace.isQuick(
             commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
         if raft.hasReady { takeReady(now: now) }
         while backend.hasJobs, let job = nextBackendJob { begin(job, now: now) }
@@ -288,7 +266,7 @@ package final class Replica {
         }
         if let batch = ready.persist {
             ticker.beginPersisting(batch.sequence, now: now)
-            if raft.role == .leader, let last = batch.entries.last { pace.handedOut(last.index, now: now) }
+            if raft.role == .leader, let last = batch.entries.last { leaderState.pace.handedOut(last.index, now: now) }
             if let snapshot = batch.snapshot { backend.markerHandedOut(snapshot, sequence: batch.sequence) }
             effects.persist = batch
         }
@@ -304,20 +282,14 @@ package final class Replica {
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionTimeout: configuration.electionTimeout, heard: liveness.lastHeard, name: name)
-        health.leaderChanged()
-        repairRequests = RepairRequests()
-        hashComparison.leaderChanged()
-        hashReporter.leaderChanged()
+        integrity.leaderChanged()
+        leaderState = LeaderState(after: leaderState)
         backend.outgoingSnapshots.leaderChanged()
-        nextHistoryProposal = .distantPast
-        proposedFeatureLevel = .oldest
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
-        hasAppliedInTerm = false
         machine.demote()
         // Counted on every member, also when the same leader returns after a time without one.
         if let leader = soft.leader, leader != seenLeader { statistics.leaderChanges &+= 1 }
         seenLeader = soft.leader
-        pace = CommitPacer()
         management.roleChangedAt = now
         if soft.role != .leader { rejectQueuedChanges() }
         reviewStanding(now)
@@ -347,6 +319,9 @@ extension Replica {
     package var commitIndex: LogIndex { raft.commitIndex }
     package var lastIndex: LogIndex { raft.lastIndex }
     package var isLearner: Bool { raft.confState.isLearner(raft.id) }
+
+    /// Whether this leader has applied an entry of its current term.
+    package var hasAppliedInTerm: Bool { leaderState.hasAppliedInTerm }
 
     /// Whether this member is the only voter.
     package var isSoleVoter: Bool {

@@ -1,0 +1,135 @@
+import MoonraftBase
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// What a member knows only as the leader. It is replaced whenever Raft reports a new role, term or leader.
+///
+/// A follower has an idle value instead of none, because Raft accepts proposals before it reports that it has won.
+struct LeaderState {
+    /// How an activation of plugins ends.
+    enum ActivationOutcome: Equatable {
+        /// All members have agreed, except these, which cannot be reached.
+        case agreed(absent: [MemberID])
+        case timedOut(waitingFor: MemberID)
+    }
+
+    /// The activation that this member last saw in progress.
+    private struct Activation {
+        let id: UInt64
+        let since: Instant
+        /// When the leader last proposed to end it. The proposal may be lost.
+        var endedAt: Instant?
+    }
+
+    // These three keep their own state private.
+    var pace = CommitPacer()
+    var quotaLedger = QuotaLedger()
+    var repairRequests = RepairRequests()
+
+    /// Whether this leader has applied an entry of its term, and therefore all that earlier leaders have committed.
+    private(set) var hasAppliedInTerm = false
+    /// The level that this leader has put into its log in this term.
+    private(set) var proposedFeatureLevel = FeatureLevel.oldest
+    /// The last reported lag of the followers.
+    private(set) var reportedLag: [FollowerLag] = []
+    private var logAges = LogAges()
+    private var nextHistoryCheck: Instant = .distantPast
+    /// The time of the last entry that this member has given one.
+    private var stampedSecond: Int64?
+    private var activation: Activation?
+
+    init() {}
+
+    /// The state for a new role. Everything starts afresh unless it is named here.
+    init(after previous: LeaderState) {
+        // A new leader may have appended entries before Raft reported its role.
+        quotaLedger = previous.quotaLedger
+        stampedSecond = previous.stampedSecond
+        // The next tick compares with what the host was told.
+        reportedLag = previous.reportedLag
+        logAges = previous.logAges
+        activation = previous.activation
+    }
+
+    mutating func firstEntryApplied(term: Term) {
+        precondition(!hasAppliedInTerm, "the leader of term \(term) takes over twice")
+        hasAppliedInTerm = true
+    }
+
+    /// The leader's state is damaged, so it must not act on it.
+    mutating func halt() { hasAppliedInTerm = false }
+
+    // MARK: The leader's own entries
+
+    /// Whether the next entry is the first of its second (`RevisionTimes`).
+    @inline(__always) func needsStamp(second: Int64) -> Bool { second != stampedSecond }
+
+    mutating func stamped(second: Int64) { stampedSecond = second }
+
+    /// Permits the commands of a level, starting with the one that raises it.
+    ///
+    /// - Returns: the level to go back to if that command does not enter the log.
+    mutating func raiseFeatureLevel(to level: FeatureLevel) -> FeatureLevel {
+        precondition(level > proposedFeatureLevel, "level \(level) is proposed after \(proposedFeatureLevel)")
+        return exchange(&proposedFeatureLevel, with: level)
+    }
+
+    mutating func revertFeatureLevel(to level: FeatureLevel) { proposedFeatureLevel = level }
+
+    /// Begins a check for a missing history id and for diverged peers, at most once in `interval`.
+    ///
+    /// - Returns: the time of the previous check; nil if none is due.
+    mutating func beginHistoryCheck(interval: Duration, now: Instant) -> Instant? {
+        guard now >= nextHistoryCheck else { return nil }
+        return exchange(&nextHistoryCheck, with: now + interval) - interval
+    }
+
+    // MARK: Activations of plugins
+
+    /// The outcome to propose now; nil while the leader waits for members or for its last proposal.
+    ///
+    /// - Parameters:
+    ///   - silent: the members that have not agreed.
+    ///   - absent: those of them that cannot be reached.
+    mutating func concludeActivation(
+        _ id: UInt64, silent: [MemberID], absent: [MemberID], _ configuration: ReplicaConfiguration, now: Instant
+    ) -> ActivationOutcome? {
+        assert(absent.allSatisfy(silent.contains), "\(absent) are absent, but only \(silent) are silent")
+        if activation?.id != id { activation = Activation(id: id, since: now) }
+        guard let watched = activation, watched.endedAt.map({ now - $0 >= configuration.electionTimeout }) ?? true
+        else { return nil }
+        let waited = now - watched.since
+        // A new leader has not heard from every member yet.
+        let isSettled = silent.isEmpty || waited >= configuration.electionTimeout * 2
+        let late = silent.first { !absent.contains($0) }
+        guard late == nil ? isSettled : waited >= configuration.activationTimeout else { return nil }
+        activation?.endedAt = now
+        return late.map { .timedOut(waitingFor: $0) } ?? .agreed(absent: absent)
+    }
+
+    mutating func activationEnded() { activation = nil }
+
+    // MARK: Followers
+
+    /// How far the followers are behind; nil if that has not changed.
+    ///
+    /// - Parameter followers: the end of each one's log; empty if this member leads nobody.
+    mutating func updateLag(of followers: [(member: MemberID, index: LogIndex)], lastIndex: LogIndex, now: Instant)
+        -> [FollowerLag]?
+    {
+        if let slowest = followers.map(\.index).min() {
+            logAges.forget(through: slowest)
+            logAges.note(lastIndex, at: now)
+        } else {
+            logAges = LogAges()
+        }
+        let lag = followers.map { member, index in
+            let missing = lastIndex - min(lastIndex, index)
+            return FollowerLag(
+                member: member, entries: missing, since: missing == 0 ? nil : logAges.time(of: index + 1))
+        }
+        guard lag != reportedLag else { return nil }
+        reportedLag = lag
+        return lag
+    }
+}
