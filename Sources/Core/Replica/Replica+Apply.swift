@@ -38,7 +38,7 @@ extension Replica {
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             leaderState.firstEntryApplied(term: last.term)
             takeOverLeases(now)
-            changes.isDue = true
+            membership.retryChanges()
             publish(now)
             // A new cluster opens its port only once its history has an id, so this must not wait for a tick.
             raiseFeatureLevel(now)
@@ -140,7 +140,7 @@ extension Replica {
         let confState = raft.applyConfigChange(isInForce ? logged.change : nil, at: entry.index)
         machine.confState = confState.encoded
         // The next queued change may be proposed.
-        changes.isDue = true
+        membership.retryChanges()
         backend.schedule.applied(bytes: 0)
         let requester = proposals.takeChange(index: entry.index, term: entry.term, tag: logged.tag)
         if isInForce { membershipChanged() }
@@ -150,7 +150,8 @@ extension Replica {
         }
         if isInForce, let list = logged.list {
             let client = requester?.requester.map(Requester.client) ?? .remoteClient
-            report(list.changes, by: logged.tag == .managed ? .automatic : client)
+            effects.logEvents += membership.report(
+                list.changes, members: machine.members, by: logged.tag == .managed ? .automatic : client)
         }
         guard let waiter = requester else { return }
         if let error = result.error {
@@ -172,6 +173,6 @@ extension Replica {
         }
         saveMembership()
         backend.outgoingSnapshots.membersChanged(to: machine.members.map(\.id))
-        if hasLeft, removedAt == nil { removedAt = ticker.lastTick }
+        if hasLeft { membership.removalApplied(now: ticker.lastTick) }
     }
 }

@@ -49,7 +49,9 @@ extension Replica {
         let peers = raft.progress.filter {
             participation.info(of: $0.id)?.comparesHashes == true
         }
-        let current = peers.filter { isReachable($0.id) && raft.hasReplicated(management.mark.index, to: $0.id) }
+        let current = peers.filter {
+            isReachable($0.id) && raft.hasReplicated(membership.management.caughtUpIndex, to: $0.id)
+        }
         let situation = HashComparison.Situation(
             lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, voters: raft.confState.voters,
             current: current.map(\.id) + [raft.id])

@@ -43,30 +43,10 @@ extension Replica {
                     type, name(member), by: by, use: quota.map { StorageUse(bytes: bytes, quota: $0) }))
         case .memberUpdated(let id):
             guard let member = machine.member(id) else { return }
-            let position = reportedMembers.firstIndex { $0.id == id }
-            let was = position.map { reportedMembers[$0] }
-            if let position { reportedMembers[position] = member } else { reportedMembers.append(member) }
-            // The first publication of a new member is not a change.
-            guard let was, was != member, !was.clientURLs.isEmpty || was.peerURLs != member.peerURLs
-            else { return }
-            effects.logEvents.append(.memberUpdated(member, was: was, by: requester(of: entry, waiter)))
-        }
-    }
-
-    /// Reports a membership change that has taken effect.
-    func report(_ changes: [MembershipChange], by: Requester) {
-        for change in changes {
-            let id = change.memberID
-            let known =
-                machine.member(id) ?? reportedMembers.first { $0.id == id }
-                ?? Member(id: id, name: "", peerURLs: [], clientURLs: [])
-            switch change {
-            case .add: effects.logEvents.append(.memberAdded(known, by: by))
-            case .promote: effects.logEvents.append(.memberPromoted(known, by: by))
-            case .remove: effects.logEvents.append(.memberRemoved(known, by: by))
+            if let logEvent = membership.report(updated: member, by: requester(of: entry, waiter)) {
+                effects.logEvents.append(logEvent)
             }
         }
-        reportedMembers = machine.members
     }
 
     /// Tells the waiter of a proposal where its time went.

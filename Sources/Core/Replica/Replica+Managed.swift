@@ -6,48 +6,29 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    /// A process repeats its request at least every few seconds. In election timeouts.
-    private static let requestLifetime = 5
-    /// How long a silent learner keeps others from joining, in election timeouts.
-    private static let learnerPatience = 20
-
     func want(_ wanted: WantedMembers?) {
-        management.wanted = wanted
-        management.requests = [:]
+        membership.management.want(wanted)
         announce { $0.wanted = wanted?.summary ?? WantedMembers.Summary() }
     }
 
     /// The process asks every member, so a follower need not forward the request.
     func handle(_ request: JoinRequest, now: Instant) {
-        guard raft.role == .leader, request.id != 0, !machine.isRemoved(request.id),
-            let position = management.wanted?.entries.firstIndex(where: { $0.peerURLs == request.peerURLs })
-        else { return }
-        management.requests[position] = (request, now)
-    }
-
-    /// Runs at each tick. Moves the mark that a member must have reached to count as caught up.
-    func markProgress(_ now: Instant) {
-        if now - management.mark.at >= configuration.electionTimeout { management.mark = (raft.commitIndex, now) }
+        if raft.role == .leader, !machine.isRemoved(request.id) { membership.management.receive(request, now: now) }
     }
 
     /// Runs at each tick of a leader.
     func manageMembers(_ now: Instant) {
-        guard let wanted = management.wanted else { return }
-        let election = configuration.electionTimeout
-        management.requests = management.requests.filter {
-            now - $0.value.at < election * Self.requestLifetime && !machine.isRemoved($0.value.request.id)
-        }
+        guard let wanted = membership.management.wanted else { return }
         var plan = MembershipPlan(wanted: wanted, leader: raft.id, members: machine.members.map(observe))
-        plan.requests = management.requests.mapValues(\.request)
+        plan.requests = membership.management.openRequests(now: now, isRemoved: machine.isRemoved)
         if let learner = plan.members.first(where: \.member.isLearner) {
-            if learner.isReachable || management.learner?.id != learner.id { management.learner = (learner.id, now) }
-            plan.isLearnerStalled = now - (management.learner?.at ?? now) > election * Self.learnerPatience
+            plan.isLearnerStalled = membership.management.isStalled(
+                learner: learner.id, isReachable: learner.isReachable, now: now)
         }
         plan.doMembersDiffer = machine.hasCorruptAlarm
         if !plan.wantsToShrink { integrity.comparison.forgetVerification() }
-        // A new leader has not heard from every member that is up.
-        guard isSoleVoter || now - management.roleChangedAt >= election,
-            changes.isEmpty, raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep,
+        guard isSoleVoter || membership.management.isSettled(now: now), !membership.hasChanges,
+            raft.transferTarget == nil, stopDeadline == nil, !isDamaged, let step = plan.nextStep,
             mayProposeChange
         else { return }
         if let done = perform(step) { effects.logEvents.append(.note(.info, "managed membership: \(done)")) }
@@ -63,7 +44,8 @@ extension Replica {
         }
         return MembershipPlan.Observed(
             member: member, isReachable: isReachable(member.id),
-            isCaughtUp: raft.hasReplicated(management.mark.index, to: member.id), isStopping: reported.isStopping,
+            isCaughtUp: raft.hasReplicated(membership.management.caughtUpIndex, to: member.id),
+            isStopping: reported.isStopping,
             wanted: reported.wanted, isVerified: integrity.comparison.verified.contains(member.id))
     }
 
@@ -101,29 +83,27 @@ extension Replica {
     // MARK: A stop that waits
 
     func announceStop(_ now: Instant) {
-        guard management.stopAnnouncedAt == nil else { return }
-        management.stopAnnouncedAt = now
-        announce { $0.isStopping = true }
+        if membership.management.announceStop(now: now) { announce { $0.isStopping = true } }
     }
 
     /// Whether a member that has announced its stop is no longer needed. It first waits two ticks, so that of two members that
     /// stop at once, at least one hears of the other.
     package var mayStop: Bool {
-        guard let announced = management.stopAnnouncedAt else { return false }
+        guard let announced = membership.management.stopAnnouncedAt else { return false }
         guard raft.confState.voters.contains(raft.id), !otherVoters.isEmpty else { return true }
         guard ticker.lastTick >= announced + configuration.tickInterval * 2 else { return false }
         let rule = StopRule(
-            others: otherVoters.map(stopping), position: management.wanted == nil ? 0 : position(of: raft.id) ?? .max,
-            hasSeenFirstStop: management.hasSeenFirstStop)
+            others: otherVoters.map(stopping),
+            position: membership.management.wanted == nil ? 0 : position(of: raft.id) ?? .max,
+            hasSeenFirstStop: membership.management.hasSeenFirstStop)
         return rule.mayStop
     }
 
     /// Runs at each tick. Remembers the stops of others while this member waits for its own.
     func followStops() {
-        guard management.stopAnnouncedAt != nil else { return }
-        if otherVoters.map(stopping).contains(where: { $0.isFirst && $0.isStopping }) {
-            management.hasSeenFirstStop = true
-        }
+        guard membership.management.stopAnnouncedAt != nil else { return }
+        let voters = otherVoters.map(stopping)
+        membership.management.observeStops(of: voters)
         let stopped = otherVoters.filter { !liveness.isConnected($0) && participation.info(of: $0)?.isStopping == true }
         announce { $0.stoppedVoters = stopped }
     }
@@ -131,7 +111,7 @@ extension Replica {
     private var otherVoters: [MemberID] { raft.confState.voters.filter { $0 != raft.id } }
 
     private func position(of id: MemberID) -> Int? {
-        machine.member(id).flatMap { management.wanted?.position(of: $0) }
+        machine.member(id).flatMap { membership.management.wanted?.position(of: $0) }
     }
 
     private func stopping(_ id: MemberID) -> StopRule.Voter {

@@ -15,10 +15,8 @@ extension Replica {
             return respond(requester, .rejected(.unhealthyCluster))
         }
         if raft.role == .leader {
-            guard self.changes.count < configuration.maxQueuedChanges else {
-                return respond(requester, .rejected(.tooManyRequests))
-            }
-            self.changes.append(ChangeQueue.Queued(list: list, requester: requester, since: since))
+            let change = Membership.QueuedChange(list: list, requester: requester, since: since)
+            if !membership.enqueue(change) { respond(requester, .rejected(.tooManyRequests)) }
             return
         }
         guard case .local(let waiter) = requester else {
@@ -29,16 +27,16 @@ extension Replica {
 
     /// Proposes queued changes until one of them has to wait.
     func proposeChanges() {
-        changes.isDue = false
+        membership.beginAttempt()
         guard mayProposeChange else { return }
-        while let next = changes.first {
+        while let next = membership.nextChange {
             if let error = rejection(of: next.list) {
-                changes.removeFirst()
+                membership.dequeueChange()
                 respond(next.requester, .rejected(error))
                 continue
             }
             guard propose(next) else { return }
-            changes.removeFirst()
+            membership.dequeueChange()
         }
     }
 
@@ -52,7 +50,7 @@ extension Replica {
     }
 
     /// - Returns: false when the change has to wait.
-    private func propose(_ next: ChangeQueue.Queued) -> Bool {
+    private func propose(_ next: Membership.QueuedChange) -> Bool {
         guard let encoded = next.list.encoded else { return true }
         let tag: EntryTag
         switch next.requester {
@@ -82,7 +80,7 @@ extension Replica {
     /// Empties the queue after this member has lost leadership. Local changes wait for the next leader; changes of
     /// other members are rejected, and those members try again.
     func rejectQueuedChanges() {
-        for queued in changes.removeAll() {
+        for queued in membership.takeChanges() {
             switch queued.requester {
             case .local(let waiter):
                 proposals.park(.changes(queued.list.changes, waiter, since: queued.since))
@@ -130,8 +128,9 @@ extension Replica {
         if target == raft.id, raft.role == .leader { return respond(waiter, .leadershipTransferred) }
         do throws(TransferError) {
             try raft.transferLeadership(to: target)
-            if let transfer { respond(transfer.waiter, .rejected(.transferTimedOut)) }
-            transfer = PendingTransfer(target: target, waiter: waiter, since: now)
+            if let replaced = membership.beginTransfer(to: target, waiter, now: now) {
+                respond(replaced, .rejected(.transferTimedOut))
+            }
         } catch {
             switch error {
             case .notLeader: respond(waiter, .rejected(.notLeader))
@@ -143,11 +142,11 @@ extension Replica {
 
     /// Fails a transfer if Raft has aborted it, or there has been no leader for too long.
     func checkTransfer(_ now: Instant) {
-        guard let transfer, raft.transferTarget == nil, raft.leader != transfer.target,
-            raft.leader != nil || now - transfer.since > configuration.requestTimeout
+        guard raft.transferTarget == nil,
+            let waiter = membership.takeFailedTransfer(
+                leader: raft.leader, timeout: configuration.requestTimeout, now: now)
         else { return }
-        respond(transfer.waiter, .rejected(.transferTimedOut))
-        self.transfer = nil
+        respond(waiter, .rejected(.transferTimedOut))
     }
 
     /// Transfers leadership to the best follower. The node may stop when a new leader is known or an election timeout

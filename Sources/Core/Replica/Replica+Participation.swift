@@ -17,6 +17,9 @@ extension Replica {
     /// The peer URLs of the members of other histories that this one has met recently.
     package var rivalURLs: [String] { participation.rivalURLs }
 
+    /// What only an operator can do to make this member serve; nil if there is nothing.
+    package var advice: String? { participation.advice }
+
     /// Whether this member serves clients.
     package var serving: Serving {
         if participation.isEvicted { return .evicted }
@@ -26,7 +29,9 @@ extension Replica {
         if machine.history.owesRevision { return .awaitingRevision }
         if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .awaitingMigration }
         if machine.store.isSealed { return .importing }
-        guard let wanted = management.wanted, raft.confState.voters.count <= wanted.size / 2 else { return .yes }
+        guard let wanted = membership.management.wanted, raft.confState.voters.count <= wanted.size / 2 else {
+            return .yes
+        }
         return machine.isUnused ? .forming : .yes
     }
 
@@ -43,7 +48,7 @@ extension Replica {
         MemberView(
             own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
             lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: historySummary,
-            featureLevel: machine.featureLevel, wanted: management.wanted, hasLostQuorum: hasLostQuorum)
+            featureLevel: machine.featureLevel, wanted: membership.management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
     /// Whether the log holds nothing but the initial membership.
@@ -77,15 +82,13 @@ extension Replica {
         effects.handshakes += decision.effects
         effects.warnings += decision.warnings
         if decision.leadsFirstElection, raft.configuration.preVote {
-            firstElectionAt = now + configuration.tickInterval * 2
+            participation.scheduleFirstElection(at: now + configuration.tickInterval * 2)
         }
     }
 
     /// Starts the first election of a new cluster when it is due.
     func holdFirstElection(_ now: Instant) {
-        guard let due = firstElectionAt, now >= due else { return }
-        firstElectionAt = nil
-        if raft.leader == nil, holdsNothing { raft.campaign() }
+        if participation.takeFirstElection(now: now), raft.leader == nil, holdsNothing { raft.campaign() }
     }
 
     /// Changes this member's Hello, and sends it if it differs.
@@ -105,7 +108,7 @@ extension Replica {
             effects.fatal = view.secondLeader(known, claims, term: term)
         case .commitBeyondLog(let commit, _):
             let reason = view.outdatedDirectory(reportedBy: peer, knownIndex: commit)
-            if management.wanted == nil {
+            if membership.management.wanted == nil {
                 effects.fatal = reason
             } else {
                 effects.handshakes += participation.leave(reason)
@@ -174,8 +177,7 @@ extension Replica {
     }
 
     private func advise(_ text: String?) {
-        guard text != advice else { return }
-        advice = text
+        guard participation.advise(text) else { return }
         effects.isAdviceChanged = true
         // The wait has a warning of its own.
         if let text, !participation.isWaiting {

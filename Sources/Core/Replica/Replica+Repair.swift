@@ -179,14 +179,6 @@ extension Replica {
 
     /// Also runs before the marker of a snapshot is written, so the log never starts after an unsaved change.
     func saveMembership(_ point: SnapshotMetadata) {
-        let saved = savedMembership
-        let members = machine.members.isEmpty ? saved?.members ?? [] : machine.members
-        var new: SavedMembership? = SavedMembership(
-            index: point.index, term: point.term, confState: point.confState, members: members)
-        if point.confState.voters == [raft.id], point.confState.votersOutgoing.isEmpty { new = nil }
-        if new == saved { return }
-        if let new, let saved, saved.index <= new.index, new.isEquivalent(to: saved) { return }
-        savedMembership = new
-        effects.handshakes.append(.saveMembership(new))
+        if let effect = membership.save(machine.members, at: point, own: raft.id) { effects.handshakes.append(effect) }
     }
 }

@@ -106,7 +106,7 @@ extension Replica {
         }
         effects.responses += compacted
         membershipChanged()
-        reportedMembers = machine.members
+        membership.snapshotInstalled(members: machine.members)
         serveReads(now: now)
     }
 }

@@ -27,7 +27,7 @@ extension Replica {
         }
         reviewStanding(now)
         effects.handshakes += participation.dropPeers(below: machine.featureLevel)
-        markProgress(now)
+        membership.management.tick(commitIndex: raft.commitIndex, now: now)
         followStops()
         advanceSnapshots(now)
         checkIntegrity(now)
@@ -40,9 +40,7 @@ extension Replica {
         if raft.leader != nil { leaderFound(now: now) }
         checkLeases(now: now)
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
-        if let removedAt, now - removedAt > configuration.electionTimeout * 3 {
-            effects.isRemoved = true
-        }
+        if membership.mustStopAfterRemoval(now: now) { effects.isRemoved = true }
         if let stopDeadline, now >= stopDeadline { effects.isStopped = true }
     }
 
@@ -77,10 +75,7 @@ extension Replica {
         // Without a leader, all reads that would have shared a round expire together and count once.
         if parked.contains(where: \.isRead) { statistics.slowReads &+= 1 }
         for request in parked { reject(request, error) }
-        while let first = changes.first, first.since < deadline {
-            changes.removeFirst()
-            respond(first.requester, .rejected(error))
-        }
+        for change in membership.takeChanges(before: deadline) { respond(change.requester, .rejected(error)) }
     }
 
     func reject(_ item: ConfirmableRequest, _ error: NodeError) {
@@ -105,7 +100,7 @@ extension Replica {
         raiseFeatureLevel(now)
         recordHistory(now)
         // A change may have waited for an entry that is applied by now.
-        changes.isDue = true
+        membership.retryChanges()
         if let target = backend.dueAutoCompaction(
             currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now)
         {
@@ -136,13 +131,9 @@ extension Replica {
     /// until it is applied.
     func publish(_ now: Instant) {
         notePublished()
-        guard !isPublished, serving.level != .nothing, raft.leader != nil, now >= publishAt,
-            let known = machine.member(raft.id)
+        guard serving.level != .nothing, raft.leader != nil,
+            let published = membership.takePublication(of: member, listed: machine.member(raft.id), now: now)
         else { return }
-        publishAt = now + configuration.electionTimeout
-        var published = known
-        published.name = member.name
-        published.clientURLs = member.clientURLs
         proposals.enqueue(
             QueuedProposal(
                 proposal: Proposal(entry: Command.memberUpdate(published), waiter: nil), since: now))
@@ -153,10 +144,10 @@ extension Replica {
         machine.clusterVersion != nil || configuration.clusterVersion.isEmpty
     }
 
-    func notePublished() {
-        guard let known = machine.member(raft.id) else { return isPublished = false }
-        isPublished = known.name == member.name && known.clientURLs == member.clientURLs
-    }
+    /// Whether the cluster's membership lists this member's name and client URLs.
+    package var isPublished: Bool { membership.isPublished }
+
+    func notePublished() { membership.comparePublication(of: member, with: machine.member(raft.id)) }
 
     // MARK: Stop
 
@@ -172,9 +163,8 @@ extension Replica {
         for request in proposals.takeInFlight() { reject(request, error) }
         for request in reads.takeAll() { reject(request, error) }
         for request in proposals.takeParked() { reject(request, error) }
-        for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
-        if let transfer { respond(transfer.waiter, .rejected(error)) }
-        transfer = nil
+        for queued in membership.takeChanges() { respond(queued.requester, .rejected(error)) }
+        if let waiter = membership.takeTransfer() { respond(waiter, .rejected(error)) }
         for pending in backend.schedule.takeAllWaiters() { respond(pending.waiter, .rejected(error)) }
     }
 }

@@ -4,10 +4,10 @@
 // completions, and takes `Effects`: what to persist, send, apply, respond, commit and copy. The node and the simulator
 // run the same code.
 //
-// The extensions connect Raft and the state machine with values that hold their own state and return decisions:
-// Participation (whom this member talks to), Integrity (hashes and repairs), Snapshots, Managed (managed membership) and
-// State (requests and timers). Interface holds the inputs, responses and effects, Peers the messages to other members,
-// and Disk what is needed to start.
+// The extensions connect Raft and the state machine with the values below. Each of these owns its state, returns
+// decisions and never receives the replica, so it can be read and tested alone. New state belongs in one of them.
+// Interface holds the inputs, responses and effects, Peers the messages to other members, and Disk what is needed to
+// start.
 
 import MoonraftBase
 import MoonraftMVCC
@@ -28,49 +28,30 @@ package final class Replica {
     var effects = Effects()
     package internal(set) var statistics = ReplicaStatistics()
 
-    // Requests.
-    var changes = ChangeQueue()
-    var transfer: PendingTransfer?
-    var ticker: Ticker
-    var liveness = PeerLiveness()
-    var forwarded: ForwardedRequests
-    var leases: LeaseSchedule
-    var proposals: ProposalTracker
-    var reads = ReadIndexQueue()
-    var backend: BackendWork
-    var leaderState = LeaderState()
-    var integrity: Integrity
-    var participation: Participation
-    /// When this member starts the first election of a new cluster; nil if it does not.
-    var firstElectionAt: Instant?
-    /// What only an operator can do to make this member serve; nil if there is nothing.
-    package internal(set) var advice: String?
-    var management = Management()
-    /// The leader of the last soft state. Needed to count leader changes as etcd does.
-    private var seenLeader: MemberID?
-
-    // Times on the host's clock.
     /// The wall clock in seconds since 1970, which the host sets before each turn. Without it entries get no times.
     package var wallClockSecond: Int64?
-
-    // Leadership.
-    var leadership: Leadership
-    var publishAt: Instant = .distantPast
-    /// Whether the cluster's membership lists this member's name and client URLs.
-    package internal(set) var isPublished = false
-    /// The members as last reported to the operator.
-    var reportedMembers: [Member]
-
-    // Backend.
-
-    // Integrity.
-    /// The last content of the `MembershipStore`.
-    var savedMembership: SavedMembership?
-
-    // Stop and removal.
-    /// When this member's removal was applied.
-    var removedAt: Instant?
+    /// When a member that is stopping gives up its wait for the next leader.
     var stopDeadline: Instant?
+
+    // Requests.
+    var proposals: ProposalTracker
+    var reads = ReadIndexQueue()
+    var forwarded: ForwardedRequests
+
+    // The cluster.
+    var participation: Participation
+    var membership: Membership
+    var liveness = PeerLiveness()
+    var leadership: Leadership
+    var leaderState = LeaderState()
+
+    // Timers.
+    var ticker: Ticker
+    var leases: LeaseSchedule
+
+    // The database.
+    var backend: BackendWork
+    var integrity: Integrity
 
     package init(
         raft: RaftCore, machine: StateMachine, member: Member, run: UInt64, peerInfo: PeerInfo,
@@ -84,7 +65,7 @@ package final class Replica {
         forwarded = ForwardedRequests(term: raft.term, maxRuns: configuration.maxKnownRuns)
         proposals = ProposalTracker(run: run, appliedTerm: machine.appliedTerm)
         leadership = Leadership(now: now)
-        reportedMembers = machine.members
+        membership = Membership(configuration, members: machine.members, saved: savedMembership)
         var peerInfo = peerInfo
         peerInfo.supportedFeatureLevel = machine.configuration.supportedFeatureLevel
         peerInfo.maxFeatureLevel = configuration.maxFeatureLevel
@@ -92,7 +73,6 @@ package final class Replica {
         peerInfo.history = machine.historySummary(with: raft.log)
         peerInfo.standing.isUnused = machine.isUnused
         peerInfo.standing.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
-        management.wanted = configuration.wantedMembers
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
         ticker = Ticker(configuration, now: now)
@@ -101,11 +81,10 @@ package final class Replica {
             configuration, appliedIndex: machine.appliedIndex, compactRevision: machine.store.compactRevision, now: now)
         integrity = Integrity(
             configuration, lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, now: now)
-        self.savedMembership = savedMembership
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        if hasLeft { removedAt = now }
+        if hasLeft { membership.removalApplied(now: now) }
         beginBootstrapWait()
         if machine.appliedIndex == raft.appliedIndex { saveMembership() }
     }
@@ -233,7 +212,7 @@ package final class Replica {
     package func takeEffects(now: Instant) -> Effects {
         if proposals.hasQueued { propose(now: now) }
         if reads.isRoundDue { confirm(now: now) }
-        if !changes.isEmpty { proposeChanges() }
+        if membership.hasChanges { proposeChanges() }
         raft.gathersEntries = leaderState.pace.isQuick(
             commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
         if raft.hasReady { takeReady(now: now) }
@@ -251,7 +230,7 @@ package final class Replica {
     /// Whether `takeEffects` would return anything.
     package var hasEffects: Bool {
         raft.hasReady || proposals.hasQueued || reads.isRoundDue || effects.hasAny
-            || (backend.hasJobs && nextBackendJob != nil) || (changes.isDue && !changes.isEmpty)
+            || (backend.hasJobs && nextBackendJob != nil) || membership.isChangeDue
     }
 
     private func takeReady(now: Instant) {
@@ -279,6 +258,7 @@ package final class Replica {
 
     private func roleChanged(_ soft: SoftState, now: Instant) {
         effects.softState = soft
+        if leadership.isChange(to: soft.leader) { statistics.leaderChanges &+= 1 }
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionTimeout: configuration.electionTimeout, heard: liveness.lastHeard, name: name)
@@ -287,16 +267,9 @@ package final class Replica {
         backend.outgoingSnapshots.leaderChanged()
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         machine.demote()
-        // Counted on every member, also when the same leader returns after a time without one.
-        if let leader = soft.leader, leader != seenLeader { statistics.leaderChanges &+= 1 }
-        seenLeader = soft.leader
-        management.roleChangedAt = now
         if soft.role != .leader { rejectQueuedChanges() }
         reviewStanding(now)
-        if let transfer, soft.leader == transfer.target {
-            respond(transfer.waiter, .leadershipTransferred)
-            self.transfer = nil
-        }
+        if let waiter = membership.leaderChanged(to: soft.leader, now: now) { respond(waiter, .leadershipTransferred) }
         if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }
         guard stopDeadline != nil, soft.role != .leader else { return }
         effects.isStopped = true

@@ -28,6 +28,10 @@ struct Participation {
     private var rivals = Rivals()
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool
+    /// When this member starts the first election of a new cluster; nil if it does not.
+    private var firstElectionAt: Instant?
+    /// What only an operator can do to make this member serve; nil if there is nothing.
+    private(set) var advice: String?
 
     init(peerInfo: PeerInfo, beganEmpty: Bool) {
         self.peerInfo = peerInfo
@@ -94,6 +98,9 @@ struct Participation {
         standing.concession = rivals.concession
         return announce { $0.standing = standing }
     }
+
+    /// - Returns: whether the advice has changed.
+    mutating func advise(_ text: String?) -> Bool { exchange(&advice, with: text) != text }
 
     /// Ends this member's part in its cluster.
     mutating func leave(_ reason: String) -> [HandshakeEffect] {
@@ -258,6 +265,15 @@ struct Participation {
             endWait(view, &decision)
         }
         return decision
+    }
+
+    mutating func scheduleFirstElection(at time: Instant) { firstElectionAt = time }
+
+    /// Whether to start the first election now.
+    mutating func takeFirstElection(now: Instant) -> Bool {
+        guard let due = firstElectionAt, now >= due else { return false }
+        firstElectionAt = nil
+        return true
     }
 
     private mutating func endWait(_ view: MemberView, _ decision: inout Decision) {

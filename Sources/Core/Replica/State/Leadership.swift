@@ -18,6 +18,9 @@ struct Leadership {
 
     init(now: Instant) { leaderlessSince = now }
 
+    /// Whether this counts as a change of leader. As in etcd, it does when the same one returns after a time without any.
+    func isChange(to new: MemberID?) -> Bool { new != nil && new != leader }
+
     /// A message from `peer` has raised the term.
     mutating func termRaised(by peer: MemberID, handingOverTo target: MemberID?) {
         termRaised = (peer, target)

@@ -52,13 +52,6 @@ enum WaitingRequest {
     var isQuery: Bool { if case .query = self { true } else { false } }
 }
 
-/// A leadership transfer that a client requested.
-struct PendingTransfer {
-    var target: MemberID
-    var waiter: any ResponseWaiter
-    var since: Instant
-}
-
 /// Repeats a renewal after the checkpoint that must precede it has been applied. Only the replica uses it.
 final class RenewalAfterCheckpoint: ResponseWaiter {
     let id: Int64
