@@ -43,6 +43,35 @@ import Testing
         #expect(receive(1, run: 7, sentIn: 2) == .ignore)
     }
 
+    @Test mutating func aRunBeyondTheLimitIsRejectedUntilTheNextTerm() {
+        #expect(receive(1, run: 7) == .accept)
+        #expect(receive(1, run: 8) == .accept)
+        #expect(receive(1, run: 9) == .rejectAndEndTerm)
+        #expect(receive(1, run: 9) == .rejectAndEndTerm)
+        #expect(receive(2, run: 7) == .accept)
+        term = 3
+        #expect(receive(1, run: 9, sentIn: 2) == .reject)
+        #expect(receive(2, run: 9) == .accept)
+    }
+
+    @Test mutating func anOvertakenRequestIsRejectedEachTime() {
+        #expect(receive(3) == .accept)
+        #expect(receive(1, .propose([[1], [2]])) == .reject)
+        #expect(receive(1, .propose([[1], [2]])) == .reject)
+        #expect(receive(2, .propose([[2], [3]])) == .ignore)
+    }
+
+    @Test mutating func onlyTheLatestGapsAreRemembered() {
+        for gap in 1...ForwardedRequests.maxGapsPerRun { _ = receive(UInt64(2 * gap)) }
+        let next = UInt64(2 * ForwardedRequests.maxGapsPerRun + 1)
+        _ = receive(next, .renewLease(5))
+        _ = receive(next + 1)
+        #expect(receive(1) == .reject)
+        _ = receive(next + 3)
+        #expect(receive(1) == .ignore)
+        #expect(receive(3) == .reject)
+    }
+
     @Test mutating func malformedRequestsAreIgnored() {
         #expect(receive(.max) == .ignore)
         #expect(receive(1, .propose([])) == .ignore)

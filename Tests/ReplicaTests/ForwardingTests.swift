@@ -96,6 +96,48 @@ import Testing
         for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 1) }
     }
 
+    @Test func theWritesOfAFollowerInACrashLoopAreNotDropped() throws {
+        let cluster = try Cluster.led { $0.replica.maxKnownRuns = 2 }
+        for _ in 1...7 {
+            cluster.crash(3)
+            try cluster.start(3)
+            try cluster.pass(ticks: 2)
+            let asked = try cluster.put("a", by: 3)
+            #expect(try cluster.ticks(atMost: 3) { asked.wasApplied } != nil)
+        }
+        for request in cluster.requests { try cluster.give(.received(.request(request)), to: request.to) }
+        for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 7) }
+    }
+
+    @Test func aSoleVoterElectsItselfAgainToForgetTheRunsOfItsLearner() throws {
+        let cluster = try Cluster.led(1) { $0.replica.maxKnownRuns = 2 }
+        try cluster.change(.newLearner(2))
+        let term = try cluster.replica(1).term
+        for run: UInt64 in 1...3 {
+            #expect(try cluster.replica(1).term == term)
+            let request = PeerRequest(
+                from: 2, to: 1, term: term, run: run, number: 1, body: .leaseTimeToLive(7, withKeys: false))
+            try cluster.give(.received(.request(request)), to: 1)
+        }
+        #expect(try cluster.replica(1).term == term + 1)
+        #expect(try cluster.put("a", by: 1).wasApplied)
+    }
+
+    @Test func aWriteThatALaterOneHasOvertakenIsNotDropped() throws {
+        let cluster = try Cluster.led()
+        cluster.loseRequests()
+        let asked = try cluster.put("a", by: 2)
+        let late = try #require(cluster.requests.last)
+        cluster.loseNothing()
+        #expect(try cluster.put("b", by: 2).wasApplied)
+        for _ in 1...2 {
+            try cluster.give(.received(.request(late)), to: 1)
+            try cluster.pass(ticks: 1)
+            #expect(asked.wasApplied)
+        }
+        for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 1) }
+    }
+
     private func isResponse(_ message: PeerMessage) -> Bool {
         if case .response = message { return true }
         return false

@@ -10,8 +10,25 @@ extension Replica {
         switch forwarded.receive(request, term: raft.term, isLeader: raft.role == .leader) {
         case .accept: serve(request, now: now)
         case .reject: reject(request, .leaderChanged)
+        case .rejectAndEndTerm:
+            reject(request, .leaderChanged)
+            endTerm()
         case .ignore: break
         }
+    }
+
+    /// Starts a new term without an election timeout. If no follower can take over now, the repeated request tries again.
+    private func endTerm() {
+        if isSoleVoter {
+            raft.resign()
+            raft.campaign()
+        } else if raft.transferTarget == nil, let target = raft.bestTransferTarget {
+            try? raft.transferLeadership(to: target)
+        } else {
+            return
+        }
+        let reason = "other members have restarted \(configuration.maxKnownRuns) times during it"
+        effects.logEvents.append(.note(.warning, "this leader ends its term, because \(reason)"))
     }
 
     private func serve(_ request: PeerRequest, now: Instant) {

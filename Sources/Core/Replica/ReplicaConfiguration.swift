@@ -50,7 +50,8 @@ package struct ReplicaConfiguration: Sendable {
     package var maxForwardBytes = 1 << 20
     /// Membership changes that wait for the one in progress; further ones are rejected.
     package var maxQueuedChanges = 16
-    /// Runs of other members whose request numbers are remembered, to detect repeated requests.
+    /// Runs of other members whose request numbers are remembered, to detect repeated requests. A leader that meets more
+    /// in one term ends that term.
     package var maxKnownRuns = 1024
     /// Time between two comparisons of the members' running hashes.
     package var hashComparisonInterval: Duration = .seconds(1)

@@ -178,7 +178,7 @@ extension PeerMessage {
     /// Whether the message is small and does not depend on earlier ones.
     ///
     /// A heartbeat carries no commit index beyond what its receiver has acknowledged, and a read waits until its index
-    /// is applied. But appends continue each other, a leader drops a proposal that arrives after a later one, and the
+    /// is applied. But appends continue each other, a leader rejects a proposal that arrives after a later one, and the
     /// target of `timeoutNow` needs the entries that were sent before.
     var mayOvertake: Bool {
         // A lease would expire while its renewal waits behind large values.
