@@ -69,6 +69,17 @@ import Testing
             compactions(cluster).last == .compacted(revision: 6, records: 4, requests: 1, took: .zero, by: .automatic))
     }
 
+    @Test func aNewLeaderDoesNotRestartTheWaitForAPeriodicCompaction() throws {
+        let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(.seconds(10)) }
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        try cluster.pass(ticks: 130)
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        try cluster.pass(ticks: 20)
+        #expect(try compactRevision(cluster) < 6)
+        try cluster.elect(2)
+        #expect(try compactRevision(cluster) == 6)
+    }
+
     @Test func theQuotaCompactorHasExactLimits() {
         func first(used: Int64 = 800, quota: Int64? = 1000, revision: Int64, compacted: Int64 = -1) -> Int64? {
             var compactor = QuotaCompactor(QuotaCompaction(percent: 80, retention: 100))

@@ -37,6 +37,7 @@ extension Replica {
         noteLag(now)
         reportLogRepair(now)
         publish(now)
+        if !awaitsSnapshot { backend.sampleRevision(machine.store.currentRevision, now: now) }
         if raft.leader != nil { leaderFound(now: now) }
         checkLeases(now: now)
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }

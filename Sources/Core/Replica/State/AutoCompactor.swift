@@ -35,6 +35,15 @@ package struct AutoCompactor {
         }
     }
 
+    /// Notes the revision if a sample is due. Followers do this too, so a new leader need not wait for a whole period.
+    mutating func sample(now: Instant, currentRevision: Int64) {
+        guard case .periodic(let period) = mode, now >= nextSample else { return }
+        nextSample = now + Swift.min(period, Self.maxInterval) / 10
+        samples.append((now, currentRevision))
+        // Of the samples that are a period old, only the latest can become a target.
+        while samples.count > 1, now - samples[1].time >= period { samples.removeFirst() }
+    }
+
     /// The revision to compact to now; nil when no compaction is due.
     package mutating func tick(now: Instant, currentRevision: Int64) -> Int64? {
         switch mode {
@@ -46,10 +55,7 @@ package struct AutoCompactor {
             return accept(currentRevision - retention)
         case .periodic(let period):
             let interval = Swift.min(period, Self.maxInterval)
-            if now >= nextSample {
-                nextSample = now + interval / 10
-                samples.append((now, currentRevision))
-            }
+            sample(now: now, currentRevision: currentRevision)
             guard now >= nextCompaction else { return nil }
             nextCompaction = now + interval
             let horizon = now - period

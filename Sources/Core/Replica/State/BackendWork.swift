@@ -134,6 +134,11 @@ struct BackendWork {
 
     // MARK: Retention
 
+    /// Runs at each tick of every member.
+    mutating func sampleRevision(_ revision: Int64, now: Instant) {
+        autoCompactor.sample(now: now, currentRevision: revision)
+    }
+
     /// The revision to which the leader compacts now because of the history's age or length.
     mutating func dueAutoCompaction(currentRevision: Int64, compactRevision: Int64, now: Instant) -> Int64? {
         guard let target = autoCompactor.tick(now: now, currentRevision: currentRevision) else { return nil }
