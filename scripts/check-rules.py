@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Checks the rules of CONTRIBUTING.md that neither the compiler nor the formatter knows. It relies on formatted code."""
+import collections
 import pathlib
 import re
 import sys
@@ -7,10 +8,28 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 # Lines of code, without comments and empty lines.
 MAX_FILE_LINES = 450
-MAX_TYPE_LINES = 400
+MAX_TYPE_BODY_LINES = 400
 MAX_FUNCTION_LINES = 80
 # A function that is one `switch` is a table, which reads well at any length. Each of its cases has the limit instead.
 MAX_CASE_LINES = 30
+
+# A type together with its extensions in the same module. A nested type counts on its own.
+MAX_TYPE_LINES = 600
+MAX_TYPE_FIELDS = 40
+# The types that are still above a limit, with their ceilings for lines and stored fields. Split a type instead of adding it here.
+LARGE_TYPES = {
+    "MVCC.MVCCStore": (850, 22),
+    "Node.NodeStatus": (MAX_TYPE_LINES, 73),
+    "RPC.RPCServerConfiguration": (MAX_TYPE_LINES, 64),
+    "RPC.ServerCall": (820, 43),
+    "RPC.ServerConnection": (820, 46),
+    "RaftCore.RaftCore": (1200, 30),
+    "Replica.Replica": (1850, 21),
+    "Runtime.HookChain": (820, 20),
+    "Simulation.Knobs": (MAX_TYPE_LINES, 46),
+    "Simulation.Simulation": (2400, 40),
+    "StateMachine.StateMachine": (1680, 33),
+}
 
 # The files that may read or write protobuf with field numbers, and why. All others use the generated messages.
 HAND_WRITTEN_PROTOBUF = {
@@ -31,6 +50,13 @@ OWNER_ASSERTION = re.compile(r"assertInEventLoop\(|assertOwner\(|assertCurrent\(
 TUPLE_ASSIGNMENT = re.compile(r"(^|\{ |case .*: |in |let |var )\s*\([\w$.?\[\]]+(, [\w$.?\[\]]+)+\) = \((?!\))[^()]*, ", re.M)
 LOCKED_CLOSURE = re.compile(r"\b(Mutex|NIOLockedValueBox)(<\(|\(\()[^\n]*->|\b(Mutex|NIOLockedValueBox)<\w*Handler\??>")
 DECLARATION = re.compile(r"^( *)(?:@\w+(?:\([^)]*\))? |[a-z]+ )*?(func|init|struct|class|enum|actor|extension)\b[?(< ]")
+TYPE = re.compile(r"(?:@\w+(?:\([^)]*\))? |[a-z]+ )*?(?:struct|class|enum|actor|extension) ([A-Z][\w.]*)")
+PROPERTY = re.compile(r"(?:@\w+(?:\(.*\))? |(?!static |class )[a-z]+(?:\(\w+\))? )*(?:let|var) ")
+
+
+def split_lines(text):
+    """The lines of a file. Those inside a multi-line string are empty."""
+    return re.sub(r'(?s)""".*?"""', lambda literal: '""' + "\n" * literal[0].count("\n"), text).split("\n")
 
 
 def code(lines):
@@ -54,15 +80,53 @@ def bodies(lines):
 
 
 def check_sizes(path, text):
-    lines = re.sub(r'(?s)""".*?"""', lambda literal: '""' + "\n" * literal[0].count("\n"), text).split("\n")
+    lines = split_lines(text)
     if len(code(lines)) > MAX_FILE_LINES:
         yield 1, "a file has at most %d lines of code" % MAX_FILE_LINES
     for kind, number, body in bodies(lines):
         if kind not in ("func", "init"):
-            if len(body) > MAX_TYPE_LINES:
-                yield number, "a type or extension has at most %d lines of code, not %d" % (MAX_TYPE_LINES, len(body))
+            if len(body) > MAX_TYPE_BODY_LINES:
+                yield number, "a type or extension has at most %d lines of code, not %d" % (MAX_TYPE_BODY_LINES, len(body))
         elif len(body) > MAX_FUNCTION_LINES and not is_table(body):
             yield number, "a function has at most %d lines of code, not %d" % (MAX_FUNCTION_LINES, len(body))
+
+
+def lines_of_types(text):
+    """For each line of code inside a type: the type's full name, and whether the line declares a stored field."""
+    lines = code(split_lines(text))
+    enclosing = []
+    for line, following in zip(lines, lines[1:]):
+        content = line.lstrip()
+        indent = len(line) - len(content)
+        if enclosing and indent <= enclosing[-1][0] and not content.startswith(("{", "where ", "#")):
+            enclosing.pop()
+        if match := TYPE.match(content):
+            enclosing.append((indent, match[1]))
+        elif enclosing:
+            is_property = indent == enclosing[-1][0] + 4 and PROPERTY.match(content) is not None
+            is_computed = "{" in content.split(" = ")[0] and not re.search(r"\b(willSet|didSet)\b", content + following)
+            yield ".".join(name for _, name in enclosing), is_property and not is_computed
+
+
+def large_types(paths):
+    lines, fields, homes = collections.Counter(), collections.Counter(), {}
+    for path in paths:
+        module = path.relative_to(ROOT).parts[2]
+        for name, is_field in lines_of_types(path.read_text()):
+            name = module + "." + name
+            lines[name] += 1
+            fields[name] += is_field
+            if is_field or name not in homes:
+                homes[name] = path
+    for name, path in homes.items():
+        max_lines, max_fields = LARGE_TYPES.get(name, (MAX_TYPE_LINES, MAX_TYPE_FIELDS))
+        if lines[name] > max_lines:
+            yield path, 1, "%s and its extensions have at most %d lines of code, not %d" % (name, max_lines, lines[name])
+        if fields[name] > max_fields:
+            yield path, 1, "%s has at most %d stored fields, not %d" % (name, max_fields, fields[name])
+    for name in LARGE_TYPES:
+        if lines[name] <= MAX_TYPE_LINES and fields[name] <= MAX_TYPE_FIELDS:
+            yield pathlib.Path(__file__).resolve(), 1, "%s is within the limits; remove it from LARGE_TYPES" % name
 
 
 def is_table(body):
@@ -122,9 +186,9 @@ def unused_settings():
 
 def faults():
     yield from unused_settings()
-    for path in sorted((ROOT / "Sources").rglob("*.swift")):
-        if path.name.endswith(".pb.swift"):
-            continue
+    paths = sorted(path for path in (ROOT / "Sources").rglob("*.swift") if not path.name.endswith(".pb.swift"))
+    yield from large_types(paths)
+    for path in paths:
         text = path.read_text()
         for check in (check_sizes, check_unchecked_marks, check_protobuf, check_locked_closures, check_words):
             for number, fault in check(path, text):
