@@ -227,7 +227,7 @@ import Testing
         let cluster = try Cluster.led { $0.replica.maxPendingBytes = 1 }
         let leader = try cluster.replica(1)
         try cluster.put("a", by: 1)
-        _ = leader.commitBackend(cluster.now)
+        leader.commitBackend(cluster.now)
         leader.effects.commit = nil
         #expect(try cluster.put("b", by: 1).rejection == .tooManyRequests)
         try cluster.pass(ticks: 75)
