@@ -21,18 +21,15 @@ import Testing
 }
 
 @Test func aWriteIsDroppedIfItsClientGivesUpWhileItWaitsForSpace() throws {
-    let quota = 1 << 20
-    try withNode(options: {
-        $0.quotaBytes = Int64(quota)
-        $0.maxSpaceWait = .seconds(60)
-    }) { served in
-        func isWaiting() -> Bool { (try? served.onLoop { !$0.context.spaceWaiters.isEmpty }) == true }
+    let quota: Int64 = 1 << 20
+    try withNode(options: { $0.quotaBytes = quota }) { served in
+        func isWaiting() -> Bool { (try? served.onLoop { $0.context.quota.hasWaiters }) == true }
         // As if earlier writes had claimed all space.
-        try served.onLoop { $0.context.waitingWriteBytes += quota }
+        try served.onLoop { $0.context.quota.reserve(quota) }
         let call = try InProcessCall(served, .put, Encoded.put("abandoned"))
         #expect(eventually(isWaiting))
         try call.cancel()
-        try served.onLoop { $0.context.waitingWriteBytes -= quota }
+        try served.onLoop { $0.context.quota.release(quota) }
         #expect(eventually { !isWaiting() })
         #expect(served.write("later") == .ok)
         #expect(try served.read("abandoned") == nil)
@@ -46,7 +43,7 @@ import Testing
         let response = try Moonraftpb_DryRunResponse(serializedBytes: try served.response(.dryRun, request.encoded))
         #expect(response.message == RPCStatus.noSpace.message)
         #expect(served.write("small") == .ok)
-        #expect(try served.onLoop { $0.context.heldBytes } == 0)
+        #expect(try served.onLoop { $0.context.quota.reservedBytes } == 0)
     }
 }
 
@@ -81,12 +78,13 @@ import Testing
 @Test func rejectedWritesDoNotCountAsWaiting() throws {
     try withNode(options: {
         $0.maxRequestBytes = 1000
-        $0.maxWaitingWriteBytes = 10_000
-    }) { served in
+        $0.quotaBytes = 1 << 20
+    }) { served throws in
         for _ in 0..<20 {
             #expect(served.write("k", String(repeating: "x", count: 2000)).code == .invalidArgument)
         }
         #expect(served.write("k") == .ok)
+        #expect(try served.onLoop { $0.context.quota.reservedBytes } == 0)
     }
 }
 

@@ -12,7 +12,6 @@ import Testing
 @Suite struct MemberStateTests {
     private let needsLeader = [("hasleader", "true")]
     private let noLeader = RPCStatus(.unavailable, "etcdserver: no leader")
-    private let tooMany = RPCStatus(.unknown, "etcdserver: too many requests")
 
     /// The methods that do not end with `rejection`. Their message is broken, so that none of them waits.
     private func methods(of still: StillNode, notRejectedWith rejection: RPCStatus) throws -> Set<MoonraftAPI.Method> {
@@ -107,30 +106,14 @@ import Testing
         }
     }
 
-    @Test func writesAreRejectedWhileTooManyEntriesWaitToBeApplied() throws {
+    @Test func writesWaitWhileTooManyEntriesWaitToBeApplied() throws {
         try withStillNode(options: { $0.maxApplyLag = 10 }) { still throws in
             still.node.status.appliedIndex.store(100, ordering: .relaxed)
-            still.node.status.commitIndex.store(110, ordering: .relaxed)
-            #expect(still.isWaiting(try still.open(.put, Encoded.put("k"))))
             still.node.status.commitIndex.store(111, ordering: .relaxed)
-            #expect(try still.outcome(.put, Encoded.put("k")) == tooMany)
-        }
-    }
-
-    /// A log entry is a header of four bytes and the request.
-    @Test func waitingWritesMayFillTheirMemoryButNotExceedIt() throws {
-        let put = Encoded.put("k")
-        try withStillNode(options: { $0.maxWaitingWriteBytes = 3 * (4 + put.count) }) { still throws in
-            for _ in 0..<2 { #expect(still.isWaiting(try still.open(.put, put))) }
-            #expect(try still.outcome(.put, Encoded.put("kk")) == tooMany)
-            #expect(still.isWaiting(try still.open(.put, put)))
-            #expect(try still.outcome(.put, put) == tooMany)
-        }
-    }
-
-    @Test func aSingleWriteMayBeLongerThanAllWaitingOnesTogether() throws {
-        try withNode(options: { $0.maxWaitingWriteBytes = 10 }) { served in
-            for _ in 0..<2 { #expect(served.write("k", String(repeating: "x", count: 100)) == .ok) }
+            #expect(still.isWaiting(try still.open(.put, Encoded.put("k"))))
+            #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
+            still.node.status.commitIndex.store(110, ordering: .relaxed)
+            #expect(eventually { still.node.status.queuedBytes.load(ordering: .relaxed) > 0 })
         }
     }
 
@@ -141,12 +124,18 @@ import Testing
             status.backendBytesInUse.store(600, ordering: .relaxed)
             status.pendingBytes.add(300, ordering: .relaxed)
             defer { status.pendingBytes.subtract(300, ordering: .relaxed) }
-            #expect(try still.onLoop { $0.context.hasSpace(cost: 100) })
-            #expect(try still.onLoop { !$0.context.hasSpace(cost: 101) })
-            try still.onLoop { $0.context.waitingWriteBytes = 40 }
-            #expect(try still.onLoop { $0.context.hasSpace(cost: 60) && !$0.context.hasSpace(cost: 61) })
+            func verdict(_ bytes: Int64) throws -> StorageQuota.Verdict {
+                try still.onLoop { loop in
+                    var cost = RequestCost()
+                    cost.quotaBytes = bytes
+                    return loop.context.quota.verdict(on: cost, of: nil)
+                }
+            }
+            #expect(try [100, 101].map(verdict) == [.fits, .full])
+            try still.onLoop { $0.context.quota.reserve(40) }
+            #expect(try [60, 61].map(verdict) == [.fits, .contended])
             status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
-            #expect(try still.onLoop { !$0.context.hasSpace(cost: 1) })
+            #expect(try [0, 1].map(verdict) == [.fits, .full])
         }
     }
 
@@ -155,9 +144,6 @@ import Testing
             let put = Encoded.put("k")
             #expect(still.isWaiting(try still.open(.put, put)))
             #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
-            #expect(try still.onLoop { $0.context.heldBytes } > put.count)
-            try still.onLoop { $0.context.heldBytes += LoopContext.maxHeldBytes }
-            #expect(try still.outcome(.put, put) == tooMany)
         }
     }
 
@@ -186,45 +172,10 @@ import Testing
             for lease in [Int64(0), 1] {
                 #expect(try served.outcome(.lock, Encoded.campaign("l", lease: lease)) == RPCStatus(.unknown, text))
             }
-            #expect(try served.onLoop { $0.context.heldBytes } == 0)
+            #expect(try served.onLoop { $0.context.quota.reservedBytes } == 0)
             #expect(served.delete("k") == .ok)
             #expect(served.call(.unlock, Encoded.name("l/1")) == .ok)
             #expect(served.call(.txn, Encoded.txn(reading: "k")) == .ok)
-        }
-    }
-
-    @Test func messagesThatWaitForTheLeaderAreCountedAndLimited() throws {
-        try withStillNode { still in
-            let steps = try still.onLoop { loop -> [String] in
-                var steps: [String] = []
-                loop.context.heldBytes = LoopContext.maxHeldBytes - 3
-                for size in [4, 3, 1] {
-                    [UInt8](repeating: 0, count: size).withUnsafeBytes { message in
-                        loop.context.hold(message, while: { _ in }) { error, _ in
-                            if error == .tooManyRequests { steps.append("refused \(size)") }
-                        }
-                    }
-                    steps.append("room \(LoopContext.maxHeldBytes - loop.context.heldBytes)")
-                }
-                return steps
-            }
-            #expect(steps == ["refused 4", "room 3", "room 0", "refused 1", "room 0"])
-        }
-    }
-
-    @Test func aMessageThatHasWaitedLongEnoughGivesItsRoomBack() throws {
-        try withStillNode { still in
-            try still.onLoop { loop in
-                [UInt8](repeating: 0, count: 5).withUnsafeBytes {
-                    loop.context.hold($0) { resume in
-                        loop.context.whenReadIndexIsApplied(timeout: .milliseconds(1)) {
-                            resume($0.map(RPCStatus.init))
-                        }
-                    } then: { _, _ in
-                    }
-                }
-            }
-            #expect(eventually { (try? still.onLoop { $0.context.heldBytes }) == 0 })
         }
     }
 

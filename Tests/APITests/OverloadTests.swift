@@ -126,13 +126,12 @@ import Testing
 
 @Test func aWriteWhoseClientGivesUpWhileItWaitsForTheWindowIsNotProposed() throws {
     try withNode { served in
-        let large = Command.encode(kind: .put, body: Encoded.put("large", String(repeating: "v", count: 600_000)))
         let granted = try served.onLoop { loop in
-            try? loop.context.proposals.admit(large, for: .withoutClient(Method.put.id, on: loop.context.loop))?.get()
+            loop.context.proposals.acquire(600_000, for: .withoutClient(Method.put.id, on: loop.context.loop))
         }
         let slot = try #require(granted)
         let call = try InProcessCall(served, .put, Encoded.put("abandoned", String(repeating: "v", count: 600_000)))
-        #expect(eventually { (try? served.onLoop { $0.context.waitingWriteBytes > 0 }) == true })
+        #expect(eventually { (try? served.onLoop { $0.context.quota.reservedBytes > 0 }) == true })
         try call.cancel()
         #expect(served.write("small") == .ok)
         try served.onLoop { $0.context.proposals.release(slot) }

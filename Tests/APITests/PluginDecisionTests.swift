@@ -64,7 +64,6 @@ import Testing
                 #expect(served.call(.leaseRevoke, Encoded.id(lease)) == status)
             }
             #expect(served.call(.leaseRevoke, Encoded.id(3)).code == .notFound)
-            #expect(try served.onLoop { $0.context.heldBytes } == 0)
         }
     }
 
@@ -89,7 +88,6 @@ import Testing
                 #expect(end.status == .ok && warnings == ["test: early", expected])
                 #expect(try served.read("k!")?.value.asText == lease)
             }
-            #expect(try served.onLoop { $0.context.heldBytes } == 0)
         }
     }
 
@@ -198,10 +196,8 @@ import Testing
             let range = Encoded.range("k")
             let calls = [try served.open(.put, put), try served.open(.rangeStream, range)]
             #expect(calls.allSatisfy(served.isWaiting))
-            #expect(try served.onLoop { $0.context.heldBytes } == put.count + range.count)
             engine.required.store(0, ordering: .releasing)
             for call in calls { #expect(try call.end().status == .ok) }
-            #expect(try served.onLoop { $0.context.heldBytes } == 0)
         }
     }
 

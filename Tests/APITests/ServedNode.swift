@@ -35,7 +35,7 @@ final class ServedNode {
     init(
         plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
         quotaAtApply: Int64 = 0,
-        options change: (inout APIOptions) -> Void = { _ in }
+        options change: (inout APIOptions) -> Void = { _ in }, node configure: (inout NodeOptions) -> Void = { _ in }
     ) throws {
         directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
         try FileManager.default.createDirectory(
@@ -47,6 +47,7 @@ final class ServedNode {
         options.replica.tickInterval = .milliseconds(10)
         options.replica.backendInterval = .milliseconds(10)
         options.machine.quotaBytes = quotaAtApply
+        configure(&options)
         let logEvents = LogEvents()
         self.logEvents = logEvents
         node = try Node(options: options, report: { event in logEvents.all.withLock { $0.append(event) } }) {
@@ -168,10 +169,11 @@ func prepareSingleMember(in directory: String) -> NodeOptions {
 func withNode(
     plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
     quotaAtApply: Int64 = 0,
-    options: (inout APIOptions) -> Void = { _ in }, _ body: (ServedNode) throws -> Void
+    options: (inout APIOptions) -> Void = { _ in }, node: (inout NodeOptions) -> Void = { _ in },
+    _ body: (ServedNode) throws -> Void
 ) throws {
     let served = try ServedNode(
-        plugin: plugin, manifest: more, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options)
+        plugin: plugin, manifest: more, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options, node: node)
     do {
         try body(served)
     } catch {

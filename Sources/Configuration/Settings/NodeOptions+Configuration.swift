@@ -71,6 +71,7 @@ extension NodeOptions {
         replica.historyComparisonInterval = scrubInterval
         backend.mapBytes = UInt64(settings.storage.mapBytes)
         backend.readerTimeout = settings.storage.readerTimeout
+        store.indexQuotaBytes = memory.index
         store.rangeChunkKeys = settings.limits.rangeChunkKeys
         machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
         machine.leaseCheckpointIntervalMilliseconds = settings.lease.checkpointInterval.wholeMilliseconds
@@ -135,7 +136,6 @@ extension APIOptions {
         prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
         maxBuiltResponseBytes = memory.builtResponse(settings.limits)
         maxProposalWindowBytes = memory.proposals
-        maxIndexBytes = memory.index
         maxBacklogBytes = memory.backlog
         maxWatcherBytes = memory.watchers / loops
         maxLockWaiterBytes = memory.lockWaiters / loops

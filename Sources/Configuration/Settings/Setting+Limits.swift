@@ -42,13 +42,13 @@ extension Setting {
         .integer(
             "limits.replica-mailbox", \.limits.replicaMailbox, in: 64...10_000_000, unit: "messages",
             """
-            Messages that may wait for the replica. Beyond this limit requests are rejected with "too many requests".
+            Messages that may wait for the replica. Beyond this limit writes and reads are held back.
             """),
         .integer(
             "limits.pending-proposals", \.limits.pendingProposals, in: 16...10_000_000, unit: "entries",
             """
             Requests that may wait for their log entry, for a leader or for the leader's response. Beyond this limit \
-            they are rejected with "too many requests".
+            writes and reads are held back.
             """),
         .integer(
             "limits.event-bus-queue", \.limits.eventBusQueue, in: 16...10_000_000, unit: "events",

@@ -6,6 +6,10 @@ package struct MVCCConfiguration: Sendable {
     package var rangeChunkBytes = 1 << 20
     /// The memory in which one range may sort or filter its keys.
     package var maxSortBytes = 256 << 20
+    /// The quota of the key index. The store only reports its use; it accepts every write.
+    package var indexQuotaBytes = Int.max
+    /// Above this use of the index, a member begins to reject some writes.
+    package var indexSoftQuotaBytes: Int { indexQuotaBytes - indexQuotaBytes / 4 }
     /// A compaction collects about this many revisions, of 16 bytes each, before it deletes their records.
     package var obsoleteRecords = 2_000_000
     /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.

@@ -32,6 +32,7 @@ import Synchronization
 
     /// Written when the write lock is released.
     private let publishedIndexBytes = Atomic(0)
+    private let publishedIndexQuotaUse = Atomic(0)
     /// Records that reads have found damaged since the last `takeDamage`.
     private let damage = Mutex<[Revision]>([])
 
@@ -85,12 +86,28 @@ import Synchronization
 
     private func endWriting() {
         let (arenaBytes, nodes) = index.usage
-        publishedIndexBytes.store(arenaBytes + nodes * IndexLeaf.size, ordering: .relaxed)
+        let bytes = arenaBytes + nodes * IndexLeaf.size
+        let deletedBytes = bytes / max(1, index.entryCount) * (index.entryCount - index.liveCount)
+        publishedIndexBytes.store(bytes, ordering: .relaxed)
+        publishedIndexQuotaUse.store(bytes - min(deletedBytes, configuration.indexQuotaBytes / 16), ordering: .relaxed)
         lock.unlock()
     }
 
     /// The memory that the keys and their history need, without what the index keeps for reuse. Any thread.
     package var indexBytesInUse: Int { publishedIndexBytes.load(ordering: .relaxed) }
+
+    /// The bytes that count towards the quota of the index. Any thread.
+    ///
+    /// A compaction keeps the tombstones of its own revision, so a delete and a compaction alone free nothing. They must still let
+    /// writes resume, so deleted keys are exempt up to a sixteenth of the quota.
+    package var indexQuotaUse: Int { publishedIndexQuotaUse.load(ordering: .relaxed) }
+
+    /// Whether the index has reached its quota. Any thread.
+    ///
+    /// It is false directly after a compaction of the current revision, because the next compaction needs a new revision.
+    package var isIndexFull: Bool {
+        indexQuotaUse >= configuration.indexQuotaBytes && currentRevision > compactRevision
+    }
 
     /// Runs `body` under the write lock. Takes the lock unless a batch already holds it.
     func writing<R, E: Error>(_ body: () throws(E) -> R) throws(E) -> R {

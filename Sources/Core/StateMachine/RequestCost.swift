@@ -1,7 +1,7 @@
 import MoonraftKVCodec
 import MoonraftMVCC
 
-/// What a put, a delete or a transaction would cost if it were applied now. Both branches of a transaction count, because
+/// What a command would cost if it were applied now: in work, in the database and in the key index. Both branches of a transaction count, because
 /// either may run by then.
 ///
 /// A member estimates this before it proposes a request. Limits on it never decide how an entry is applied.
@@ -12,15 +12,46 @@ package struct RequestCost: Equatable, Sendable {
     /// large deletes.
     package var unlimitedSteps = 0
 
+    /// The most bytes that it adds to the database (``QuotaCost``); 0 if it is allowed without space.
+    package var quotaBytes: Int64 = 0
+    /// What it adds to the key index; nil unless the caller has asked.
+    package var indexGrowth: IndexGrowth?
+
     private var widestSearch = 0
 
-    /// The cost of the command in a log entry; nothing for other and for malformed commands. Any thread may ask, outside a
-    /// batch of the store.
+    package init() {}
+
+    /// The cost of a log entry; nothing if it is malformed. Any thread may ask, outside a batch of the store.
     ///
-    /// - Parameter maxSteps: counting stops soon after this many limited steps.
-    package init(entry: [UInt8], in store: MVCCStore, maxSteps: Int) {
+    /// - Parameters:
+    ///   - added: the writes that scripts have added to the entry.
+    ///   - maxSteps: counting stops soon after this many limited steps.
+    ///   - findsIndexGrowth: that needs a lookup of each key that is put.
+    package init(
+        entry: [UInt8], added: [AddedWrite]? = nil, in store: MVCCStore, maxSteps: Int, findsIndexGrowth: Bool = false
+    ) {
+        if findsIndexGrowth { indexGrowth = IndexGrowth() }
         entry.withUnsafeBytes { bytes in
-            if let operation = RequestOpView(entry: bytes) { add(operation, store, maxSteps) }
+            if let operation = RequestOpView(entry: bytes) {
+                add(operation, store, maxSteps)
+            } else if let command = try? Command.parse(bytes) {
+                quotaBytes = Self.quotaBytes(of: command)
+            }
+        }
+        guard let added else { return }
+        for write in added where write.value != nil {
+            quotaBytes += write.cost
+            write.key.withUnsafeBytes { indexGrowth?.addPut(of: $0, in: store) }
+        }
+    }
+
+    /// For a command that is no put, delete or transaction.
+    private static func quotaBytes(of command: Command.Parts) -> Int64 {
+        switch command.kind {
+        case .leaseGrant: QuotaCost.lease
+        // Data that does not fit must be rejected now, not after the cut-over.
+        case .importData where (try? ImportStep(command.body))?.action == .records: Int64(command.body.count)
+        default: 0
         }
     }
 
@@ -41,9 +72,12 @@ package struct RequestCost: Equatable, Sendable {
         for compare in txn.compare where limited.steps <= maxSteps {
             limited.steps += store.steps(of: compare, maxSteps: maxSteps - limited.steps)
         }
-        for branch in [txn.success, txn.failure] {
-            for operation in branch where limited.steps <= maxSteps { add(operation, store, maxSteps) }
-        }
+        // As in etcd, only the larger branch counts towards the quota.
+        let before = quotaBytes
+        for operation in txn.success where limited.steps <= maxSteps { add(operation, store, maxSteps) }
+        let afterSuccess = exchange(&quotaBytes, with: before)
+        for operation in txn.failure where limited.steps <= maxSteps { add(operation, store, maxSteps) }
+        quotaBytes = max(quotaBytes, afterSuccess)
     }
 
     private mutating func add(_ operation: RequestOpView, _ store: MVCCStore, _ maxSteps: Int) {
@@ -58,6 +92,8 @@ package struct RequestCost: Equatable, Sendable {
 
     private mutating func add(_ put: PutRequestView, _ store: MVCCStore) {
         limited.steps += OperationCost.writeSteps
+        quotaBytes += QuotaCost.put(put)
+        indexGrowth?.addPut(of: put.key, in: store)
         // An entry that is under way may give the key a larger value than it has now.
         if put.ignoreValue { unlimitedSteps = max(unlimitedSteps, Self.minRewriteSteps) }
         guard put.prevKV || put.ignoreValue, let bytes = store.metadata(of: put.key)?.recordSize else { return }
@@ -82,17 +118,23 @@ package struct RequestCost: Equatable, Sendable {
     }
 }
 
-extension MVCCStore {
-    /// Whether the command in a log entry puts a key that does not exist now, in any branch. Any thread, outside a batch.
-    package func gainsKeys(by entry: [UInt8]) -> Bool {
-        entry.withUnsafeBytes { RequestOpView(entry: $0).map(gainsKeys) == true }
+/// An estimate of the memory that the puts of a command add to the key index.
+package struct IndexGrowth: Equatable, Sendable {
+    private static let keyOverheadBytes = 48
+    private static let versionBytes = 16
+
+    package var bytes: Int
+    /// The length of the longest key that does not exist yet; 0 if all exist.
+    package var maxNewKeyBytes: Int
+
+    package init(bytes: Int = 0, maxNewKeyBytes: Int = 0) {
+        self.bytes = bytes
+        self.maxNewKeyBytes = maxNewKeyBytes
     }
 
-    private func gainsKeys(by operation: RequestOpView) -> Bool {
-        switch operation {
-        case .put(let put): metadata(of: put.key) == nil
-        case .txn(let txn): (txn.success + txn.failure).contains(where: gainsKeys)
-        case .range, .deleteRange, .none: false
-        }
+    fileprivate mutating func addPut(of key: UnsafeRawBufferPointer, in store: MVCCStore) {
+        guard store.metadata(of: key) == nil else { return bytes += Self.versionBytes }
+        bytes += Self.keyOverheadBytes + key.count
+        maxNewKeyBytes = max(maxNewKeyBytes, key.count)
     }
 }

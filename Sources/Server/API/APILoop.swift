@@ -75,8 +75,7 @@ final class APILoop {
     /// Ends the requests that wait, so their audit records are written before the plugins stop.
     func stopWaiting() {
         context.loop.scheduler.runAll()
-        context.proposals.stopWaiting()
-        context.stopWaitingForSpace()
+        context.stopWaiting()
         path.gate?.conflicts.check()
     }
 

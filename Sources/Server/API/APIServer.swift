@@ -69,6 +69,7 @@ package final class APIServer: Sendable {
         } onLateWrite: { [status = node.status] in
             status.background.noteLateWrite()
         }
+        let indexShares = NIOLockedValueBox(IndexShares(node.store.configuration))
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,
             peers: peers)
@@ -93,7 +94,7 @@ package final class APIServer: Sendable {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),
                     observer: RequestObserver(report: node.report, slowTime: slow),
-                    sharedCounters: sharedCounters, window: window)
+                    sharedCounters: sharedCounters, window: window, indexShares: indexShares)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
                     collector, admin, reporter, sessions)

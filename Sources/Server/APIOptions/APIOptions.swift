@@ -21,7 +21,7 @@ package struct APIOptions: Sendable {
     package var minimumLeaseTTLSeconds: Int64 = 2
     /// Nil: no quota (`storage.quota`).
     package var quotaBytes: Int64?
-    /// How long a write waits for a compaction or for earlier writes if it does not fit into the quota. It is below the
+    /// How long a write waits for a compaction if it does not fit into the quota. It is below the
     /// 5 s that etcdctl waits for a response.
     package var maxSpaceWait = Duration.seconds(3)
     /// Idle time after which a watcher gets a progress notification, if its client asked for them
@@ -34,10 +34,8 @@ package struct APIOptions: Sendable {
     package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups)?
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
-    /// Longest response that cannot be sent in parts. This limit and the next five follow from `limits.memory`.
+    /// Longest response that cannot be sent in parts. This limit and the next four follow from `limits.memory`.
     package var maxBuiltResponseBytes = 256 << 20
-    /// Beyond this size of the key index, writes that create keys are rejected.
-    package var maxIndexBytes = Int.max
     /// The largest `SharedWindow`.
     package var maxProposalWindowBytes = 32 << 20
     /// While more bytes wait for the database, only the assured writes of each client are proposed.
@@ -48,12 +46,9 @@ package struct APIOptions: Sendable {
     package var maxLockWaiterBytes = 256 << 20
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
-    /// Requests are rejected while more than this many committed entries wait to be applied. The limit is high because
+    /// Writes wait while more than this many committed entries wait to be applied. The limit is high because
     /// a new leader commits all waiting entries at once.
     package var maxApplyLag: UInt64 = 50_000
-    /// The maximum number of bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further
-    /// writes are rejected.
-    package var maxWaitingWriteBytes = 256 << 20
     /// Unary requests slower than this are logged; `.never` turns the log off (`log.slow-request`).
     package var slowRequestTime = Duration.milliseconds(300)
     /// Whether `/metrics` has `grpc_server_handling_seconds` (`metrics.level`).

@@ -263,20 +263,17 @@ def test_a_follower_returns_the_response_that_only_it_has_built(tmp_path):
 
 # ---- Settings ----
 
-def test_an_index_of_half_the_budget_takes_no_new_keys_until_others_are_compacted(tmp_path):
+def test_long_keys_leave_a_quarter_of_the_index_until_others_are_compacted(tmp_path):
     member = Server(tmp_path, flags=SMALLEST).start()
     try:
         client = member.client()
-        client.put(b"/old", b"v")
-        for number in range(34):
+        for number in range(25):
             client.put(b"/long/%02d" % number + MEGABYTE, b"v")
-        assert "limits.memory" in failure(client.put, b"/new", b"v")[1]
-        client.put(b"/old", b"changed")
+        assert "database space exceeded" in failure(client.put, b"/more" + MEGABYTE, b"v")[1]
+        client.put(b"/short", b"v")
         client.compact(client.delete(b"/", b"0", timeout=PATIENCE).header.revision, physical=True, timeout=PATIENCE)
         # The tombstones have filled the backlog, and are still in the index.
-        client.compact(client.put(b"/first", b"v").header.revision, physical=True, timeout=PATIENCE)
-        client.put(b"/first", b"again")
-        client.put(b"/new", b"v")
+        client.put(b"/more" + MEGABYTE, b"v")
     finally:
         member.stop()
 

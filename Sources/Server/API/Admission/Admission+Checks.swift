@@ -9,6 +9,7 @@ extension Admission {
     func decide(_ check: AdmissionCheck, _ message: UnsafeRawBufferPointer) -> Decision {
         switch check {
         case .decodingCost: cost == .low ? .allow : path.checkDecodingCost(call, cost, isCurrent: isCurrent)
+        case .size: checkSize(message)
         case .plugins: checkPlugins()
         case .call: checkCall(message)
         case .current: isCurrent ? .allow : .wait(for: .readIndex)
@@ -42,6 +43,17 @@ extension Admission {
 
     private func checkCall(_ message: UnsafeRawBufferPointer) -> Decision {
         guard let status = path.rejection(call) ?? path.sizeError(call, message) else { return .allow }
+        return denyBeforeUserCheck(status)
+    }
+
+    private func checkSize(_ message: UnsafeRawBufferPointer) -> Decision {
+        guard let status = context.sizeError(method, message) else { return .allow }
+        // As in etcd, an error about the member comes first.
+        return denyBeforeUserCheck(path.rejection(call) ?? status)
+    }
+
+    /// The audit record still names the user.
+    private func denyBeforeUserCheck(_ status: RPCStatus) -> Decision {
         if path.access.isAuthEnabled { request.user = path.access.userIfKnown(call) }
         return .deny(status)
     }
@@ -180,6 +192,7 @@ extension Admission {
         if !state.warnings.isEmpty { call.addTrailers(state.warnings.map { (Trailer.warning, $0) }) }
         evaluation.noteTimes(on: call)
         request.trail = evaluation.record(state.rejection, traceID: call.trace?.id)
+        request.changes = evaluation.changes
         return evaluation.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
     }
 

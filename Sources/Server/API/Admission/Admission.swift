@@ -8,7 +8,7 @@ import MoonraftRPC
 /// Usually no check waits, so the completion runs before ``run(_:_:then:)`` returns and the message is not copied.
 final class Admission {
     /// Gets the request with its user and audit trail, the reason to reject it or nil, and the message, which hooks may
-    /// have changed. The message is valid only during the call. The completion must complete the trail.
+    /// have changed. The message is valid only during the call. The completion must end or conclude the request.
     typealias Completion = (Request, _ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer) -> Void
 
     var request: Request
@@ -73,15 +73,16 @@ final class Admission {
         for dependency: Decision.Dependency, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion
     ) {
         let since = call.now
-        context.hold(message) { resume in
-            wait(for: dependency) { [call] failure in call.schedule { resume(failure) } }
-        } then: { [self] failure, message in
-            call.spent(dependency.step, from: since, to: call.now)
-            path.gate?.refreshIfReloaded()
-            let action = state.resumed(
-                failure: failure, isAbandoned: client == nil && !call.isWanted(),
-                pluginsWereReplaced: evaluation?.isOutdated == true)
-            perform(action, message, completion)
+        let kept = message.array
+        wait(for: dependency) { [self] failure in
+            call.schedule { [self] in
+                call.spent(dependency.step, from: since, to: call.now)
+                path.gate?.refreshIfReloaded()
+                let action = state.resumed(
+                    failure: failure, isAbandoned: client == nil && !call.isWanted(),
+                    pluginsWereReplaced: evaluation?.isOutdated == true)
+                kept.withUnsafeBytes { perform(action, $0, completion) }
+            }
         }
     }
 
@@ -104,6 +105,7 @@ final class Admission {
     private func retry(_ message: [UInt8], _ completion: @escaping Completion) -> () -> Void {
         var request = request
         request.trail = nil
+        request.changes = nil
         let next = Admission(request, method, [.retry] + state.checks.drop { $0 == .retry }, for: client)
         next.identity = identity
         next.script = script

@@ -5,6 +5,8 @@ import MoonraftPluginRuntime
 enum AdmissionCheck {
     /// A request that is costly to decode comes from an authenticated caller.
     case decodingCost
+    /// A write is within `limits.max-request-bytes`.
+    case size
     /// This member has loaded the active plugin set.
     case plugins
     /// This member serves the call in its current role, and the metadata is valid.

@@ -53,11 +53,10 @@ final class ForcedDelete {
         message.withUnsafeBytes { bytes in
             admission.run(bytes) { [self] request, rejection, _ in
                 if let status = rejection ?? (timer == nil ? .scriptsTooSlow : nil) {
-                    request.trail?.completed(status)
+                    request.conclude(status)
                     return giveUpScripts(status)
                 }
-                path.propose(kind, message, for: client, nil, request.trail, request.activation, origin: .core) {
-                    [self] in
+                request.propose(kind, message, origin: .core) { [self] in
                     guard case .failure(let status) = $0 else { return finish(nil) }
                     status.reason == .pluginsChanged && timer != nil ? admit() : giveUpScripts(status)
                 }
@@ -80,7 +79,7 @@ final class ForcedDelete {
     private func deleteAlone(then done: @escaping (RPCStatus?) -> Void) {
         let command = Command.encode(kind: kind, origin: .core, body: message)
         let activation = path.context.status.plugins.withLock { $0.activation }
-        path.context.propose(Command.missing(command, by: followers, under: activation), then: done)
+        path.propose(Command.missing(command, by: followers, under: activation), then: done)
     }
 
     private func finish(_ failure: RPCStatus?) {

@@ -37,6 +37,8 @@ final class HookEvaluation {
     private(set) var changedMessage: [UInt8]?
     /// Set once nothing holds the request back.
     private(set) var additions: ProposedAdditions?
+    /// Set once the decision is recorded, if plugins require or add anything.
+    private(set) var changes: PluginChanges?
     private(set) var isRecorded = false
     /// The record that must be written before the request continues.
     private(set) var requiredRecord: AuditRecord?
@@ -292,12 +294,16 @@ final class HookEvaluation {
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
     func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
         isRecorded = true
+        let preconditions = rejection == nil ? chain.requestRequirements : nil
+        if preconditions != nil || additions != nil {
+            changes = PluginChanges(to: audited, of: identity, preconditions, additions)
+        }
         let decided = PolicyGate.Decided(
             request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
             records: suspension?.records ?? chain.records,
-            rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
-            additions: additions, statistics: statistics, startedAt: startedAt, traceID: traceID)
-        if calledMethod == .dryRun { dryRun = (decided.records, decided.requirements) }
+            rejection: rejection, hasChanges: changes != nil, statistics: statistics, startedAt: startedAt,
+            traceID: traceID)
+        if calledMethod == .dryRun { dryRun = (decided.records, preconditions) }
         let (required, trail) = gate.record(decided)
         requiredRecord = required
         return trail

@@ -8,6 +8,8 @@ extension [AdmissionCheck] {
     fileprivate static let unary: Self = [.decodingCost, .plugins, .call, .user]
     /// The same for a method that no hook evaluates. It is served while the plugins fail to load.
     fileprivate static let unaryWithoutHooks: Self = [.decodingCost, .call, .user]
+    /// The same for a message that is too long for a write. Only a transaction that reads gets beyond `size`.
+    fileprivate static let oversized: Self = [.decodingCost, .size, .plugins, .call, .user]
     /// A unary request after its service has decoded it, or one that the service has made from it.
     static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
     /// A message of a stream, or a request for a ``OriginalClient``.
@@ -28,8 +30,13 @@ extension RequestPath {
             let method = Self.method(of: call)
             let mayBeCostly = message.count > DecodingCost.alwaysLowBytes && requiresLogin
             let cost = mayBeCostly ? DecodingCost(message, of: method) : .low
-            Admission(Request(call, self), method, method.pluginKind == nil ? .unaryWithoutHooks : .unary, cost: cost)
-                .run(message, then: completion)
+            let checks: [AdmissionCheck] =
+                if context.isOversized(method, message) {
+                    .oversized
+                } else {
+                    method.pluginKind == nil ? .unaryWithoutHooks : .unary
+                }
+            Admission(Request(call, self), method, checks, cost: cost).run(message, then: completion)
         }
         return .unary { [self] call, message in whenScheduled(call, Self.method(of: call), message, begin) }
     }

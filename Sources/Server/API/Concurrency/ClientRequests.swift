@@ -20,7 +20,7 @@ extension RequestPath {
         _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient,
         _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
-        let admission = Admission(Request(client.call, self), method, .message, for: client)
+        let admission = Admission(Request(client.call, self), method, [.size] + [AdmissionCheck].message, for: client)
         message.withUnsafeBytes { bytes in
             admission.run(bytes) { [self] request, rejection, admitted in
                 if rejection == nil { client.caller = client.caller ?? request.caller }
@@ -28,12 +28,10 @@ extension RequestPath {
                 let hasOtherKeys = method == .txn && request.original != nil && !Self.haveSameKeys(final, message)
                 if let status = rejection ?? (hasOtherKeys ? .changedKeys : nil) {
                     then(.failure(request.trail?.shown(status, on: client.call) ?? status))
-                    request.trail?.completed(status)
+                    request.conclude(status)
                     return
                 }
-                propose(
-                    kind, final, for: client, request.user, request.trail, request.activation, shown: Self.asClientsSee
-                ) { [self] result in
+                request.propose(kind, final, origin: .client, status: Self.asClientsSee) { [self] result in
                     // The cluster has activated other plugins before this command, which had no effect.
                     if case .failure(RPCStatus(ApplyError.pluginsChanged)) = result {
                         return carryOut(method, kind, message, for: client, then)

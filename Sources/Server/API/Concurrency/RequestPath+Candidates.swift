@@ -25,7 +25,7 @@ extension RequestPath {
         gate?.refreshIfReloaded()
         let followers = (gate?.plugins.set.followedKeys ?? []).filter { $0.contains(key) }.map(\.plugin)
         guard !followers.isEmpty, context.status.featureLevel >= .version06 else {
-            return context.propose(Command.encode(kind: .txn, origin: .core, body: txn), then: done)
+            return propose(Command.encode(kind: .txn, origin: .core, body: txn), then: done)
         }
         let delay = TimeAmount.milliseconds(StateMachineConfiguration.maxScriptDelayMilliseconds)
         ForcedDelete(.txn, txn, followers: followers, deadline: .now() + delay, self).run(then: done)

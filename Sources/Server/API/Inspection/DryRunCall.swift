@@ -78,27 +78,23 @@ final class DryRunCall {
             request.call.dropTrailers()
             response.warnings = admission.state.warnings
             if let rejection { return finish(rejection) }
-            let entry = entry(message)
-            if Command.bodySize(of: entry) > context.options.maxRequestBytes { return finish(.requestTooLarge) }
-            let cost = QuotaCost.entry(entry)
-            if cost > 0, !context.quotaAllows(cost) { return finish(.noSpace) }
-            ask(about: entry)
+            check(entry(message))
         }
     }
 
-    private func ask(about entry: [UInt8]) {
-        context.ask(about: entry, for: request.call) { [self] status in
-            status.reason == .tooCostly ? finish(status) : request.reject(status)
-        } _: { [self] response in
-            switch response {
-            case .dryRun(let result?): checked(result)
-            case .dryRun(nil):
-                request.reject(.installingSnapshot)
-            case .rejected(let error): request.reject(RPCStatus(error))
-            default: request.reject(.unexpected(response))
-            }
-        } send: { [context] query in
-            context.node.dryRun(entry, query) ? nil : .tooManyRequests
+    /// Applies the limits of a real write, but waits for no space and raises no alarm.
+    private func check(_ entry: [UInt8]) {
+        if context.isTooLarge(entry) { return finish(.requestTooLarge) }
+        let cost = context.cost(of: entry, added: evaluation?.draft?.writes)
+        if let rejection = context.rejection(of: entry, costing: cost) { return finish(rejection) }
+        let space = context.quota.verdict(on: cost, of: request.indexUser)
+        if space == .full || space == .exceedsShare { return finish(.noSpace) }
+        let node = context.node
+        request.ask(windowBytes: ProposalWindow.bytes(of: entry, costing: cost), { node.dryRun(entry, $0) }) {
+            [self] response in
+            guard case .dryRun(let result) = response else { throw RPCStatus.unexpected(response) }
+            guard let result else { throw RPCStatus.installingSnapshot }
+            checked(result)
         }
     }
 

@@ -8,6 +8,7 @@ import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import NIOConcurrencyHelpers
 import NIOCore
 
 /// State that all services of one event loop share. Confined to that loop. It does not depend on any service.
@@ -23,18 +24,12 @@ final class LoopContext {
     let sharedCounters: SharedCounters
     let turns: LoopTurns
     let proposals: ProposalWindow
-    /// Bytes of writes that wait for their result (``PendingWrite``).
-    var waitingWriteBytes = 0
-    /// Bytes of the messages whose requests wait for their admission or for space.
-    var heldBytes = 0
-    /// Writes that wait for space, oldest first. ``heldBytes`` limits them.
-    var spaceWaiters: [SpaceWaiter] = []
-    /// Whether all connections are closed, because the member stops.
-    var isStopping = false
+    let quota: StorageQuota
+    let progress: LogProgress
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,
-        sharedCounters: SharedCounters, window: SharedWindow
+        sharedCounters: SharedCounters, window: SharedWindow, indexShares: NIOLockedValueBox<IndexShares>
     ) {
         self.node = node
         status = node.status
@@ -45,9 +40,14 @@ final class LoopContext {
         self.sharedCounters = sharedCounters
         turns = LoopTurns(loop.eventLoop, node: node)
         loader = RecordLoader(reader: reader, loop: loop)
-        proposals = ProposalWindow(window, node, loader, options)
+        progress = LogProgress(node, loop)
+        proposals = ProposalWindow(window, node, loop, progress)
+        quota = StorageQuota(node, loop, progress, indexShares, options)
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
+
+    /// Whether all connections are closed, because the member stops.
+    var isStopping: Bool { progress.isStopping }
 
     var term: UInt64 { status.term.load(ordering: .relaxed) }
 
@@ -70,10 +70,15 @@ final class LoopContext {
     // MARK: Responses
 
     /// Responds with a header and the fields in `body`.
-    func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = []) {
+    ///
+    /// - Parameter isApplied: whether it is the response to an entry of the log.
+    func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = [], isApplied: Bool = false) {
         header.withEncoded(revision: revision, term: term) { head in
             let length = head.count + body.count
-            if length > options.maxResponseBytes { return call.finish(.tooLarge(length, options.maxResponseBytes)) }
+            if length > options.maxResponseBytes {
+                let status = RPCStatus.tooLarge(length, options.maxResponseBytes)
+                return call.finish(isApplied ? status.afterApply : status)
+            }
             call.respond(head: head, shared: body)
         }
     }
@@ -90,63 +95,30 @@ final class LoopContext {
 
     // MARK: Writes
 
-    /// Proposes a command.
-    ///
-    /// - Returns: nil if the command was accepted. Otherwise an error, and the waiter is not called.
-    func offer(_ entry: [UInt8], _ waiter: some ResponseWaiter) -> NodeError? {
-        if entry.count > options.maxRequestBytes {
-            // The longest record imported from another cluster is a little longer than the request that wrote it.
-            let overhead = Command.kind(of: entry) == .importData ? ImportStep.overheadBytes : 0
-            if Command.bodySize(of: entry) > options.maxRequestBytes + overhead { return .requestTooLarge }
-        }
-        if status.commitIndex.load(ordering: .relaxed)
-            > status.appliedIndex.load(ordering: .relaxed) &+ options.maxApplyLag
-        {
-            return .tooManyRequests
-        }
-        return node.propose(entry, waiter: waiter, turns) ? nil : .tooManyRequests
+    /// Whether so many committed entries wait to be applied that no further ones should be proposed.
+    var isApplyLagging: Bool {
+        status.commitIndex.load(ordering: .relaxed) > status.appliedIndex.load(ordering: .relaxed)
+            &+ options.maxApplyLag
     }
 
-    /// Gives the replica a client's entry, as soon as the window has room for it.
+    /// Handles a write that does not seem to fit. `body` gets nil if it does.
     ///
-    /// - Parameters:
-    ///   - rejected: called instead of `responded` if the replica does not get the entry.
-    ///   - send: passes the entry on. It returns why it could not.
-    func ask(
-        about entry: [UInt8], for call: ServerCall, rejected: @escaping (RPCStatus) -> Void,
-        _ responded: @escaping (ReplicaResponse) -> Void, send: @escaping (PendingQuery) -> NodeError?
+    /// The member first catches up. Its size and its alarms can be older than a compaction and a disarm that another member has
+    /// already acknowledged.
+    func waitForSpace(
+        for cost: RequestCost, of user: String?, _ call: ServerCall, then body: @escaping (RPCStatus?) -> Void
     ) {
-        func admitted(_ outcome: ProposalWindow.Outcome) {
-            switch outcome {
-            case .failure(let status): rejected(status)
-            // Its client may have proclaimed a newer value by now. Other calls must still remove their keys.
-            case .success(let slot) where Method(call) == .proclaim && !call.isWanted():
-                proposals.release(slot)
-                rejected(.abandoned)
-            case .success(let slot):
-                let query = PendingQuery(loopIndex: loop.index) { [proposals] response in
-                    proposals.release(slot, after: response)
-                    responded(response)
-                }
-                guard let error = send(query) else { return }
-                proposals.release(slot)
-                rejected(RPCStatus(error))
-            }
+        whenReadIndexIsApplied { [quota] error in
+            if let error { return body(RPCStatus(error)) }
+            quota.wait(for: cost, of: user, call, then: body)
         }
-        if let outcome = proposals.admit(entry, for: call) { return admitted(outcome) }
-        proposals.wait(entry, for: call, then: admitted)
     }
 
-    /// Proposes a command whose result has no content. `done` gets nil once it is applied, or why it has failed.
-    func propose(_ entry: [UInt8], then done: @escaping (RPCStatus?) -> Void) {
-        let waiter = PendingQuery(loopIndex: loop.index) { response in
-            switch response {
-            case .applied(let result, _, _): done(result.error.map(RPCStatus.init))
-            case .rejected(let error): done(RPCStatus(error))
-            default: preconditionFailure("a command got the response \(response)")
-            }
-        }
-        if let error = offer(entry, waiter) { done(RPCStatus(error)) }
+    /// Ends the waits of all writes, also later ones.
+    func stopWaiting() {
+        progress.isStopping = true
+        proposals.stopWaiting()
+        quota.checkWaiters()
     }
 
     // MARK: Reads
@@ -159,17 +131,27 @@ final class LoopContext {
     /// Asks the leader for a read index. `body` gets nil once the store contains everything that was acknowledged
     /// before this call, or an error if that fails.
     func whenReadIndexIsApplied(_ body: @escaping (NodeError?) -> Void) {
+        confirmRead(waitingSince: loop.now, body)
+    }
+
+    private func confirmRead(waitingSince since: NIODeadline, _ body: @escaping (NodeError?) -> Void) {
+        func confirmLater() {
+            progress.retry(waitingSince: since) { [self] error in
+                error == nil ? confirmRead(waitingSince: since, body) : body(error)
+            }
+        }
         let query = PendingQuery(loopIndex: loop.index) { response in
             switch response {
             case .readReady: body(nil)
+            case .rejected(.tooManyRequests): confirmLater()
             case .rejected(let error): body(error)
             default: preconditionFailure("a read got the response \(response)")
             }
         }
-        if !node.confirmRead(query, turns) { body(.tooManyRequests) }
+        if !node.confirmRead(query, turns) { confirmLater() }
     }
 
-    /// The same with a time limit. `body` is called once, and released then.
+    /// Asks for a read index with a time limit. `body` is called once, and released then.
     func whenReadIndexIsApplied(timeout: TimeAmount, _ body: @escaping (NodeError?) -> Void) {
         var pending = Optional(body)
         let timer = loop.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [loop] in
@@ -193,24 +175,18 @@ final class LoopContext {
             default: preconditionFailure("a query for the keys of a lease got \(response)")
             }
         }
-        if !node.leaseKeys(id, for: user, atMost: limit, query, turns) { body(.failure(.tooManyRequests)) }
+        progress.offer(waitingSince: loop.now) { [node, turns] in
+            node.leaseKeys(id, for: user, atMost: limit, query, turns)
+        } orFail: {
+            body(.failure(RPCStatus($0)))
+        }
     }
 
-    /// The maximum number of bytes of waiting messages on one event loop. Further requests are rejected.
-    static let maxHeldBytes = 256 << 20
+    // MARK: Validation
 
-    /// Keeps a copy of a message during a wait, then calls `body` with it and with the error of the wait.
-    func hold(
-        _ message: UnsafeRawBufferPointer, while wait: (_ resume: @escaping (RPCStatus?) -> Void) -> Void,
-        then body: @escaping (RPCStatus?, UnsafeRawBufferPointer) -> Void
-    ) {
-        if heldBytes + message.count > Self.maxHeldBytes { return body(.tooManyRequests, message) }
-        let kept = message.array
-        heldBytes += kept.count
-        wait { [self] failure in
-            heldBytes -= kept.count
-            kept.withUnsafeBytes { body(failure, $0) }
-        }
+    /// Whether a message that may write keys exceeds `limits.max-request-bytes`.
+    func isOversized(_ method: Method, _ message: UnsafeRawBufferPointer) -> Bool {
+        message.count > options.maxRequestBytes && method.writesKeys
     }
 
     /// Rejects a transaction with too many operations before anything decodes it.

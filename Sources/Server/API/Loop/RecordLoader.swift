@@ -1,6 +1,7 @@
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
+import MoonraftStateMachine
 import NIOCore
 
 /// Lets an event loop do other work while records come from the disk. Confined to that loop.
@@ -17,6 +18,15 @@ struct RecordLoader {
 
     /// Starts to load records. Returns true if all are in memory.
     func request(_ revisions: [Revision]) -> Bool { reader.prefetch(revisions, waits: false) }
+
+    /// Calls `body` when the records are in memory that this member will read to apply an entry.
+    func load(recordsOf entry: [UInt8], in store: MVCCStore, then body: @escaping (_ hasWaited: Bool) -> Void) {
+        var needed = NeededRecords(in: store, maxKeys: Self.maxKeys)
+        needed.add(entry: entry)
+        let records = needed.revisions
+        if request(records) { return body(false) }
+        wait(until: { request(records) }, then: { body(true) })
+    }
 
     /// Repeats a request that has returned false until it returns true, and then calls `body`.
     func wait(until request: @escaping () -> Bool, then body: @escaping () -> Void) {

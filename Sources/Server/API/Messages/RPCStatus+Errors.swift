@@ -157,6 +157,10 @@ extension RPCStatus {
         RPCStatus(.unavailable, "moonraft: this member \(why); use another one", reason: .memberNotServing)
     }
 
+    /// This error for a write that was applied. Its reason tells the client that only the response is lost.
+    var afterApply: RPCStatus { RPCStatus(code, message, reason: .interrupted) }
+
+    static let noSpace = RPCStatus(ApplyError.noSpace)
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }
@@ -190,12 +194,6 @@ extension RPCStatus {
         tooCostly(
             "a transaction that writes may take \(limit) steps (limits.max-txn-steps); compare or read fewer keys in it"
         )
-    }
-
-    static func indexFull(_ limit: Int) -> RPCStatus {
-        tooCostly(
-            "it creates a key, and the key index has reached \(limit) bytes, half of the member's memory (limits.memory); "
-                + "delete keys and compact to a later revision, or add memory")
     }
 
     static func responseBeyondMemory(_ limit: Int) -> RPCStatus {

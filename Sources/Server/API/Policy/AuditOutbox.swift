@@ -25,18 +25,12 @@ final class AuditOutbox {
     /// The prefix of request ids in output for people: `MEMBER/`, or empty.
     let memberPrefix: String
 
-    /// Gets the decisions that are made when a write is applied.
-    let recent: RecentDecisions
-
     /// Summarizes unauthenticated requests, and describes plugin sets.
     var node: NodeAudit { thread.nodeAudit }
 
     /// - Parameter startID: identifies this run of the process, so request ids stay unique after a restart.
-    init(
-        _ thread: PluginThread, _ loop: ServerLoop, _ recent: RecentDecisions, startID: String, memberPrefix: String
-    ) {
+    init(_ thread: PluginThread, _ loop: ServerLoop, startID: String, memberPrefix: String) {
         self.thread = thread
-        self.recent = recent
         self.memberPrefix = memberPrefix
         self.loop = loop
         waiters = AuditWaiters(thread, loop)

@@ -1,4 +1,4 @@
-// Follows a request from the plugins' decision to its result: its requirements, its additions and its audit record.
+// Observes a request from the plugins' decision to its result. Nothing here changes what the request does.
 
 import MoonraftBase
 import MoonraftNode
@@ -21,12 +21,6 @@ final class AuditTrail {
     let outbox: AuditOutbox
     var record: AuditRecord
     private let admittedAt: Instant
-    /// What plugins require for the write; nil if they require nothing.
-    private let requirements: RequestRequirements?
-    /// What plugins add to the write; nil if they add nothing.
-    let additions: ProposedAdditions?
-    /// The fields of the response after its header, if they do not come from the command. A procedure has these.
-    var response: [UInt8]?
     /// Counts the outcome of the request's procedure, timer or job.
     var statistics: ScriptStatistics?
     /// Whether a plugin wants the completed record.
@@ -37,56 +31,27 @@ final class AuditTrail {
 
     /// - Parameter admittedAt: when the hooks finished.
     init(
-        _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: Instant, _ requirements: RequestRequirements? = nil,
-        _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true,
+        _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: Instant, isWanted: Bool = true,
+        isRecorded: Bool = true,
         fate: Disposition = .written
     ) {
         self.outbox = outbox
         self.record = record
         self.admittedAt = admittedAt
-        self.requirements = requirements
-        self.additions = additions
         self.isWanted = isWanted
         self.isRecorded = isRecorded && fate != .summed
         self.fate = fate
     }
 
-    /// The log entry with the requirements and additions, if there are any.
-    func entry(for command: [UInt8]) -> [UInt8] {
-        Command.entry(command, requirements: requirements?.encoded, additions: additions?.encoded)
+    /// Records the decisions about preconditions that did not hold. Must be called before ``completed(_:revision:index:term:)``.
+    func decidedAtApply(_ decisions: [DecisionRecord], isDenied: Bool) {
+        record.decisions += decisions
+        if isDenied { record.isAllowed = false }
     }
 
-    /// Evaluates the request again if its entry has had a conflict. That ends this trail.
-    ///
-    /// - Returns: whether it has had one.
-    func retriesConflict(_ result: ApplyResult, index: UInt64, term: UInt64, _ call: ServerCall) -> Bool {
-        guard result.error == .conflict, let (status, again) = additions?.lost(result, at: index, statistics.take())
-        else { return false }
-        completed(status, revision: result.revision, index: index, term: term)
-        call.dropTrailers()
-        again()
-        return true
-    }
-
-    /// Records the requirements that were not met, and warns the client of those that are only advisory. Must be called
-    /// before ``completed(_:revision:index:term:)``.
-    ///
-    /// - Returns: the error of the plugin that forbids the write; nil if the write was applied.
-    func failed(_ unmet: [Int], _ call: ServerCall) -> RPCStatus? {
-        guard !unmet.isEmpty, let requirements else { return nil }
-        let outcome = requirements.failed(unmet, record.request, record.identity)
-        record.decisions += outcome.decisions
-        outbox.recent.note(outcome.decisions, record.request, record.identity)
-        if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { (Trailer.warning, $0) }) }
-        guard let denial = outcome.denial else { return nil }
-        record.isAllowed = false
-        return denial
-    }
-
-    /// Records that the write has no result, and returns the client's error.
-    func failed(with error: NodeError) -> RPCStatus {
+    /// Records that the write has no result.
+    func failed(with error: NodeError) {
         record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
-        return RPCStatus(error)
     }
 
     /// The rejection as the client gets it, with the id under which `moonraft audit query` finds the request.
@@ -102,7 +67,6 @@ final class AuditTrail {
 
     /// Records the result of the request after its response was sent. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
-        additions?.finish(isApplied: status.code == .ok)
         if let statistics, let outcome = outcome(status) { statistics.note(outcome, now: timeSince1970().inSeconds) }
         if !isWanted && fate != .summed { return }
         let now = Instant.now
@@ -138,13 +102,5 @@ extension RPCStatus {
     /// Whether a plugin, a missing permission or a wrong credential is the reason.
     fileprivate var isDenial: Bool {
         plugin != nil || code == .permissionDenied || code == .unauthenticated || self == .authenticationFailed
-    }
-}
-
-extension Command {
-    /// The log entry for a command with what plugins require and add, both encoded.
-    static func entry(_ command: [UInt8], requirements: [UInt8]?, additions: [UInt8]?) -> [UInt8] {
-        let entry = requirements.map { requiring($0, for: command) } ?? command
-        return additions.map { adding($0, to: entry) } ?? entry
     }
 }

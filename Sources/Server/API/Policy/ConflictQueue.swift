@@ -40,7 +40,7 @@ final class ConflictQueue {
     /// Names this loop in entries.
     let proposer = UInt64.random(in: 1 ... .max)
     private let context: LoopContext
-    /// Oldest first. Each holds its message, so `LoopContext.maxHeldBytes` limits them.
+    /// Oldest first. The memory of their calls bounds them.
     private var waiters: [Waiter] = []
     /// The ranges for which waiters wait. Younger writes to them wait too, or the ranges might never settle.
     private var barriers: Set<KeyInterval> = []

@@ -12,8 +12,8 @@ extension PolicyGate {
         let identity: PluginIdentity
         let records: [DecisionRecord]
         let rejection: RPCStatus?
-        let requirements: RequestRequirements?
-        let additions: ProposedAdditions?
+        /// Whether plugins have attached anything to the write, so it can still be rejected at apply.
+        let hasChanges: Bool
         /// Counts the outcome of a procedure, timer or job.
         let statistics: ScriptStatistics?
         /// When the hooks started; nil if no script ran.
@@ -25,7 +25,7 @@ extension PolicyGate {
     /// Creates the audit records of a decision.
     ///
     /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
-    ///   nil if no plugin wants it. A request with requirements, additions or a script always has a trail.
+    ///   nil if no plugin wants it. A request that runs a script always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
         let request = decided.request
         let identity = decided.identity
@@ -37,7 +37,7 @@ extension PolicyGate {
         let hasFailed = decided.records.contains { $0.verdict == .error }
         // The id of a request also leads to the errors of its scripts.
         let isRecorded = needs != (.none, .none) || hasFailed
-        let needsTrail = decided.requirements != nil || decided.additions != nil || decided.statistics != nil
+        let needsTrail = (isRecorded && decided.hasChanges) || decided.statistics != nil
         guard isRecorded || needsTrail else { return (nil, nil) }
 
         let now = Instant.now
@@ -62,8 +62,7 @@ extension PolicyGate {
         // A rejection shows its id even if no plugin wants the result.
         if needs.completed != .none || needsTrail || rejection != nil {
             trail = AuditTrail(
-                outbox, record, admittedAt: now, decided.requirements, decided.additions,
-                isWanted: needs.completed != .none, isRecorded: isRecorded)
+                outbox, record, admittedAt: now, isWanted: needs.completed != .none, isRecorded: isRecorded)
             trail?.statistics = decided.statistics
         }
         if needs.decided == .none { return (nil, trail) }

@@ -138,19 +138,14 @@ extension PolicyGate {
         return plugins.set.hasAuthn
     }
 
-    /// Checks a password on the worker thread and issues a token.
+    /// Checks a password on the worker thread, once the store is up to date.
     func authenticate(
         _ call: ServerCall, user: String, password: String, trail: AuditTrail?,
-        _ done: @escaping (Result<String, RPCStatus>) -> Void
+        _ done: @escaping (Result<PluginLogin, RPCStatus>) -> Void
     ) {
         let ask = { [self] (problem: NodeError?) in
             if let problem { return done(.failure(RPCStatus(problem))) }
-            checkPassword(call, user: user, password: password, trail: trail) { [self] result in
-                switch result {
-                case .success((_, let login)): issueToken(for: login, done)
-                case .failure(let status): done(.failure(status))
-                }
-            }
+            checkPassword(call, user: user, password: password, trail: trail) { done($0.map(\.1)) }
         }
         guard plugins.set.authnReadsStore && !context.isReadable(serializable: false) else { return ask(nil) }
         context.whenReadIndexIsApplied(ask)
@@ -177,20 +172,6 @@ extension PolicyGate {
             loop.eventLoop.execute { loop.batch { back.body(outcome) } }
         } drop: {
             loop.eventLoop.execute { loop.batch { dropped.body(()) } }
-        }
-    }
-
-    /// All members learn the token from the log. If the plugins have been replaced since they checked the password, the first
-    /// use of the token finds that out.
-    private func issueToken(for accepted: PluginLogin, _ done: @escaping (Result<String, RPCStatus>) -> Void) {
-        var login = accepted
-        login.token = SimpleToken.make(context.status.commitIndex.load(ordering: .relaxed))
-        guard context.status.featureLevel >= .version06 else {
-            context.node.logins.add(login)
-            return done(.success(login.token))
-        }
-        context.propose(Command.pluginLogin(login)) { [token = login.token] failure in
-            done(failure.map(Result.failure) ?? .success(token))
         }
     }
 }

@@ -26,7 +26,7 @@ final class PolicyGate {
             store: context.node.store, reader: try context.node.makeReader(), written: engine.times.written)
         // Create this after everything that can fail, because the loop keeps a reference to it.
         outbox = AuditOutbox(
-            engine.thread, context.loop, engine.decisions, startID: engine.startID,
+            engine.thread, context.loop, startID: engine.startID,
             memberPrefix: engine.holder.current.environment.idPrefix)
         engine.gateCount.add(1, ordering: .relaxed)
         generation = engine.holder.generation

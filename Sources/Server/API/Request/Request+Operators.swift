@@ -57,10 +57,17 @@ extension Request {
     func ask(
         isCostly: Bool, _ question: @escaping (PendingQuery) -> Bool, _ body: @escaping (ReplicaResponse) throws -> Void
     ) {
-        guard isCostly else { return ask(question, body) }
+        isCostly ? ask(windowBytes: ProposalWindow.queryBytes, question, body) : ask(question, body)
+    }
+
+    /// The same for a query that takes this much of the window.
+    func ask(
+        windowBytes: Int, _ question: @escaping (PendingQuery) -> Bool,
+        _ body: @escaping (ReplicaResponse) throws -> Void
+    ) {
         let window = context.proposals
-        window.waitForQuery(of: call) { outcome in
-            guard case .success(let slot) = outcome else { return reject(.tooManyRequests) }
+        window.wait(for: windowBytes, call) { slot in
+            guard let slot else { return reject(.tooManyRequests) }
             var held = Optional(slot)
             func release() { held.take().map { window.release($0) } }
             ask(question, rejected: { _ in release() }) { response in

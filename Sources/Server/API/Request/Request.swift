@@ -19,6 +19,8 @@ struct Request {
     unowned(unsafe) let path: RequestPath
     /// Completes the audit record. Nil if no audit plugin wants the result.
     var trail: AuditTrail?
+    /// What plugins require for the write and add to it. Nil if there is nothing.
+    var changes: PluginChanges?
     /// Whether the request has already waited for a read index. If so, a linearizable read needs no further wait.
     var hasReadIndex = false
     /// The user who makes the request. Nil while authentication is off.
@@ -50,7 +52,7 @@ struct Request {
     func evaluateAgain(_ message: UnsafeRawBufferPointer, at position: LogPosition = LogPosition()) {
         let status = RPCStatus(ApplyError.pluginsChanged)
         guard call.isOpen else { return reject(status, at: position) }
-        trail?.completed(status, revision: position.revision, index: position.index, term: position.term)
+        conclude(status, at: position)
         // The warnings of the old plugins do not count any more.
         call.dropTrailers()
         path.gate?.engine.evaluatedAgain.add(1, ordering: .relaxed)
@@ -63,6 +65,9 @@ struct Request {
 
     /// The user, for log entries.
     var caller: Caller? { user?.caller }
+
+    /// The user whose share of the key index a write takes. Without logins everybody is an administrator, and there are no shares.
+    var indexUser: String? { path.requiresLogin ? call.flow.client.name : nil }
 
     // MARK: Permissions
 
@@ -87,9 +92,22 @@ struct Request {
         path.logDenial(call, method, user.name, rule: Self.leaseRule)
     }
 
+    /// Reports the preconditions of plugins that did not hold at apply, and warns the client of those that are only advisory.
+    ///
+    /// - Returns: the error of the plugin that forbids the write; nil if the write was applied.
+    func reportUnmetPreconditions(_ unmet: [Int]) -> RPCStatus? {
+        guard let changes, let outcome = changes.preconditions?.failed(unmet, changes.request, changes.identity) else {
+            return nil
+        }
+        path.gate?.engine.decisions.note(outcome.decisions, changes.request, changes.identity)
+        trail?.decidedAtApply(outcome.decisions, isDenied: outcome.denial != nil)
+        if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { (Trailer.warning, $0) }) }
+        return outcome.denial
+    }
+
     static let leaseRule = "the user lacks permission for a key of the lease, or its permissions have just changed"
 
-    // MARK: Reads and writes
+    // MARK: Reads
 
     /// Runs `body` as soon as a linearizable read is allowed. That is at once if the leader need not be asked.
     ///
@@ -102,69 +120,7 @@ struct Request {
     ) {
         let read = PendingRead(self, about, again: message, body)
         if context.isReadable(serializable: serializable || hasReadIndex) { return read.run() }
-        if !context.node.confirmRead(read, context.turns) { reject(.tooManyRequests, about: about()) }
-    }
-
-    /// Proposes a command and responds with its result.
-    ///
-    /// - Parameters:
-    ///   - cost: the most bytes that the command adds to the database; 0 for commands that are allowed without space.
-    ///   - requester: the client, for changes that are logged with their requester.
-    func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, requester: String? = nil) {
-        let command = Command.encode(kind: kind, body: body, caller: caller, activation: activation)
-        propose(evaluated: command, cost: cost, showsRevision: true, requester: requester)
-    }
-
-    /// - Parameter showsRevision: whether the response's header contains the store's revision.
-    func propose(_ command: [UInt8], cost: Int64 = 0, showsRevision: Bool = true, requester: String? = nil) {
-        let command = Command.evaluated(command, under: activation)
-        propose(evaluated: command, cost: cost, showsRevision: showsRevision, requester: requester)
-    }
-
-    private func propose(evaluated command: [UInt8], cost: Int64, showsRevision: Bool, requester: String?) {
-        guard context.status.reservations.holdsAllWrites, trail?.additions?.retry == nil,
-            let queue = path.gate?.conflicts,
-            let footprint = ConflictQueue.Footprint(plain: command, added: trail?.record.request.added ?? []),
-            queue.blocks(footprint, seniority: .max)
-        else { return proposeWhenThereIsSpace(command, cost, showsRevision, requester) }
-        // A script has lost against such writes twice. Only the reservations that exist now hold this one back.
-        let seniority = context.status.appliedIndex.load(ordering: .relaxed) &+ 1
-        command.withUnsafeBytes { bytes in
-            context.hold(bytes) { resume in
-                queue.wait(footprint, seniority: seniority, until: .now() + Self.maxReservationWait) { _ in resume(nil)
-                }
-            } then: { failure, _ in
-                if let failure { return reject(failure) }
-                call.isOpen ? proposeWhenThereIsSpace(command, cost, showsRevision, requester) : reject(call.status)
-            }
-        }
-    }
-
-    /// Reservations are advice, so a write goes ahead after this time.
-    private static let maxReservationWait = TimeAmount.milliseconds(500)
-
-    private func proposeWhenThereIsSpace(_ command: [UInt8], _ cost: Int64, _ showsRevision: Bool, _ requester: String?)
-    {
-        let cost = cost &+ (trail?.additions?.cost ?? 0)
-        if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, requester) }
-        context.waitForSpace(cost: cost, holding: command.count) { error in
-            if let error { return reject(error) }
-            // A client that has cancelled may have written a newer value by now.
-            call.isOpen ? offer(command, showsRevision, requester) : reject(call.status)
-        }
-    }
-
-    private func offer(_ command: [UInt8], _ showsRevision: Bool, _ requester: String?) {
-        let entry = trail?.entry(for: command) ?? command
-        // A single write may exceed the limit. Otherwise a long one could never run.
-        let context = context
-        let waiting = context.waitingWriteBytes
-        if waiting > 0 && waiting + entry.count > context.options.maxWaitingWriteBytes {
-            return reject(.tooManyRequests)
-        }
-        let write = PendingWrite(self, entry, showsRevision: showsRevision, requester: requester)
-        context.waitingWriteBytes = waiting + entry.count
-        write.propose()
+        read.confirm()
     }
 
     // MARK: End
@@ -193,7 +149,7 @@ struct Request {
     func rejectStream(_ status: RPCStatus) {
         let status = context.shown(status)
         call.finish(trail?.shown(status, on: call) ?? status)
-        trail?.completed(status)
+        conclude(status)
     }
 
     /// Ends the request with a header and the fields that follow it.
@@ -202,7 +158,7 @@ struct Request {
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
         let wasOpen = beginResponse()
-        context.respond(call, revision: revision, term: term, body: body)
+        context.respond(call, revision: revision, term: term, body: body, isApplied: position.index != 0)
         end(outcome(wasOpen), position, about())
     }
 
@@ -227,6 +183,12 @@ struct Request {
         end(outcome(wasOpen), LogPosition(), about())
     }
 
+    /// Ends one evaluation of the request, but not its call: withdraws the pending writes of its scripts, and completes the audit record.
+    func conclude(_ status: @autoclosure () -> RPCStatus, at position: LogPosition = LogPosition()) {
+        changes?.additions?.finish(isApplied: status().code == .ok)
+        trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
+    }
+
     /// Returns whether the call is still open.
     private func beginResponse() -> Bool {
         // If no hook is bound to its keys, nothing has looked at the token of the request yet.
@@ -247,7 +209,7 @@ struct Request {
         {
             call.trustConnection()
         }
-        trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
+        conclude(status(), at: position)
         context.observer.finished(call, about())
     }
 }

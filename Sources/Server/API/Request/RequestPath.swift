@@ -41,7 +41,8 @@ final class RequestPath {
         call.prefixAccount = RequestClassifier.firstKey(method, message).map(context.loop.accounts.account)
         if sampler != nil { beginTrace(call, method) }
         guard call.hold(messageBytes: message.count) else { return drop(call, .tooManyRequests) }
-        if context.loop.scheduler.mayRun { return begin(call, message) }
+        // An oversized write is about to be rejected, so it does not queue.
+        if context.loop.scheduler.mayRun || context.isOversized(method, message) { return begin(call, message) }
         let kept = message.array
         let since = call.now
         call.schedule { [self] in

@@ -106,19 +106,11 @@ final class AuthService {
             return respond(request, token)
         }
         let token = SimpleToken.make(context.node.status.commitIndex.load(ordering: .relaxed))
-        let waiter = PendingQuery(loopIndex: context.loop.index) { [self] response in
-            switch response {
-            case .applied(let result, _, _) where result.error == .authRevisionOld && attempts > 1:
-                logIn(request, login, attempts: attempts - 1)
-            case .applied(let result, _, _):
-                if let error = result.error { return request.reject(RPCStatus(error)) }
-                respond(request, token)
-            case .rejected(let error): request.reject(RPCStatus(error))
-            default: request.reject(.unexpected(response))
-            }
+        path.propose(Command.authenticate(login.name, token: token, revision: revision)) { [self] failure in
+            guard let failure else { return respond(request, token) }
+            guard failure == RPCStatus(ApplyError.authRevisionOld), attempts > 1 else { return request.reject(failure) }
+            logIn(request, login, attempts: attempts - 1)
         }
-        let entry = Command.authenticate(login.name, token: token, revision: revision)
-        if let error = context.offer(entry, waiter) { request.reject(RPCStatus(error)) }
     }
 
     private func askPlugins(
@@ -128,9 +120,23 @@ final class AuthService {
         gate.authenticate(request.call, user: login.name, password: login.password, trail: request.trail) {
             [self] result in
             switch result {
-            case .success(let token): respond(request, token)
+            case .success(let accepted): issueToken(for: accepted, request)
             case .failure(let status): request.reject(status)
             }
+        }
+    }
+
+    /// All members learn the token from the log. If the plugins have been replaced since they checked the password, the first
+    /// use of the token finds that out.
+    private func issueToken(for accepted: PluginLogin, _ request: Request) {
+        var login = accepted
+        login.token = SimpleToken.make(context.status.commitIndex.load(ordering: .relaxed))
+        guard context.status.featureLevel >= .version06 else {
+            context.node.logins.add(login)
+            return respond(request, login.token)
+        }
+        path.propose(Command.pluginLogin(login)) { [self, token = login.token] failure in
+            if let failure { request.reject(failure) } else { respond(request, token) }
         }
     }
 

@@ -47,7 +47,7 @@ enum JobCall {
             step = TimerStep(timer: wanted.name, state: state)
         }
         response.run = step.state.job?.run ?? 0
-        context.propose(Command.step(step, under: gate.activation)) { [response] failure in
+        request.path.propose(Command.step(step, under: gate.activation)) { [response] failure in
             guard let failure else { return request.respond(response.encoded) }
             guard failure.reason == .timerStepTaken, attempts > 1 else { return request.reject(failure) }
             do { try change(request, wanted, attempts: attempts - 1) } catch { request.reject(RPCStatus(error)) }

@@ -36,12 +36,8 @@ final class KVService {
         let put = try PutRequestView(message)
         try RequestCheck.put(put)
         if ScriptCall.isCall(put.key) { return try ProcedureService.call(request, put, message) }
-        guard gate?.selects(put) == true else {
-            return request.propose(.put, message, cost: QuotaCost.put(put))
-        }
-        request.admit(.put, message) { request, message in
-            request.propose(.put, message, cost: QuotaCost.put(try PutRequestView(message)))
-        }
+        guard gate?.selects(put) == true else { return request.propose(.put, message) }
+        request.admit(.put, message) { $0.propose(.put, $1) }
     }
 
     func deleteRange(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -73,7 +69,7 @@ final class KVService {
     }
 
     private func run(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
-        guard isReadOnly(txn) else { return request.propose(.txn, message, cost: QuotaCost.txn(txn)) }
+        guard isReadOnly(txn) else { return request.propose(.txn, message) }
         if context.isReadable(serializable: request.hasReadIndex || isSerializable(txn)) {
             return request.isEvaluatedByOldPlugins ? request.evaluateAgain(message) : respond(request, txn, message)
         }

@@ -20,7 +20,7 @@ final class LeaseService {
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
             request.trail?.name(lease: id)
-            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller), cost: QuotaCost.lease)
+            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller))
         }
     }
 

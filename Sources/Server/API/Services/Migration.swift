@@ -9,15 +9,13 @@ enum Migration {
     /// data, because a cluster's policies apply to new writes.
     static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)
-        // Data that does not fit must be rejected now, not after the cut-over.
         let decoded = try ImportStep(message)
         let action = decoded.action
         let source = decoded.source
-        let cost = action == .records ? step.count : 0
         request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { request, _ in
             request.trail?.describe(
                 "\(action)", [("source_cluster", .id(source)), ("bytes", .integer(Int64(step.count)))])
-            step.withUnsafeBytes { request.propose(.importData, $0, cost: Int64(cost)) }
+            step.withUnsafeBytes { request.propose(.importData, $0) }
         }
     }
 }

@@ -67,13 +67,12 @@ enum ProcedureService {
         admission.run(message) { request, rejection, message in
             if let rejection { return request.reject(rejection) }
             let body = response(script.result ?? [])
-            guard let trail = request.trail, trail.additions != nil else {
+            guard request.changes?.additions != nil else {
                 if request.isEvaluatedByOldPlugins { return request.evaluateAgain(message) }
                 let revision = script.revision ?? request.context.node.store.currentRevision
                 return request.respond(revision: revision, term: request.context.term, body: body)
             }
-            trail.response = body
-            script.call.command.withUnsafeBytes { request.propose(.txn, $0) }
+            script.call.command.withUnsafeBytes { request.propose(.txn, $0, response: body) }
         }
     }
 

@@ -139,7 +139,7 @@ final class TimerService {
             var state = last.following
             state.job?.isOutdated = true
             running.insert(name)
-            context.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { [self] _ in
+            path.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { [self] _ in
                 running.remove(name)
             }
         }
@@ -150,7 +150,7 @@ final class TimerService {
     /// Takes a step without the script, such as the beginning of a job, or the time from which a timer counts.
     private func record(_ state: TimerState, of script: Script, kind: TimerStep.Kind = .advance) {
         running.insert(script.name)
-        context.propose(Command.step(TimerStep(timer: script.name, state: state, kind: kind), under: gate.activation)) {
+        path.propose(Command.step(TimerStep(timer: script.name, state: state, kind: kind), under: gate.activation)) {
             [self] in
             finished(script, $0)
         }
@@ -167,10 +167,10 @@ final class TimerService {
         admission.script = scriptRequest
         admission.run(UnsafeRawBufferPointer(start: nil, count: 0)) { [self] request, rejection, _ in
             if let rejection {
-                request.trail?.completed(rejection)
+                request.conclude(rejection)
                 return finished(script, request.trail?.shown(rejection) ?? rejection)
             }
-            path.propose(.txn, [], for: client, nil, request.trail, request.activation, origin: .plugin) { [self] in
+            request.propose(.txn, [], origin: .plugin) { [self] in
                 if case .failure(let status) = $0 { return finished(script, status) }
                 if scriptRequest.isCutOff {
                     script.plugin.logFailedStep(of: script.name, script.hook, scriptRequest.cutOffReason)
@@ -201,6 +201,6 @@ final class TimerService {
         // A policy that rejects a write of the step may not name the key.
         let cursor = HookScope.shown(state.cursor ?? [])
         state.job?.failure = failure.message + (cursor.isEmpty ? "" : " (at the cursor \"\(cursor)\")")
-        context.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { _ in }
+        path.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { _ in }
     }
 }

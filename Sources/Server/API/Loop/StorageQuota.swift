@@ -1,0 +1,158 @@
+// The quotas of the database and of the key index, on the member that receives a write.
+//
+// The leader limits the writes of all members together (Replica+Quota.swift).
+
+import MoonraftAPIOptions
+import MoonraftBase
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftThreads
+import NIOConcurrencyHelpers
+import NIOCore
+
+/// Finds space for the writes of one event loop, and raises the NOSPACE alarm if there is none. Confined to that loop.
+final class StorageQuota {
+    enum Verdict {
+        case fits
+        /// It fits only without the writes that have no result yet. These may still fail, or count twice for a moment.
+        case contended
+        /// The rest of the key index is kept for others (``IndexShares``).
+        case exceedsShare
+        case full
+    }
+
+    private struct Waiter {
+        let cost: RequestCost
+        let user: String?
+        let call: ServerCall
+        /// It waits for a compaction until then.
+        let deadline: NIODeadline
+        let resume: (RPCStatus?) -> Void
+    }
+
+    private static let pollInterval = TimeAmount.milliseconds(20)
+
+    private let node: Node
+    private let status: NodeStatus
+    private let store: MVCCStore
+    private let loop: ServerLoop
+    private let progress: LogProgress
+    private let databaseQuotaBytes: Int64?
+    private let maxCompactionWait: TimeAmount
+    /// All event loops have the same.
+    private let indexShares: NIOLockedValueBox<IndexShares>
+    private let indexSoftQuotaBytes: Int
+    /// The cost of the writes that have no result yet. Without it, any number of them could claim the same free space.
+    private(set) var reservedBytes: Int64 = 0
+    /// Oldest first. The memory of their calls bounds them.
+    private var waiters: [Waiter] = []
+
+    init(
+        _ node: Node, _ loop: ServerLoop, _ progress: LogProgress, _ indexShares: NIOLockedValueBox<IndexShares>,
+        _ options: APIOptions
+    ) {
+        self.node = node
+        status = node.status
+        store = node.store
+        self.loop = loop
+        self.progress = progress
+        self.indexShares = indexShares
+        indexSoftQuotaBytes = node.store.configuration.indexSoftQuotaBytes
+        databaseQuotaBytes = options.quotaBytes
+        maxCompactionWait = TimeAmount(options.maxSpaceWait)
+    }
+
+    // MARK: Checks
+
+    /// Whether the cost of a write of this size must include its growth of the index.
+    func isIndexScarce(adding bytes: Int) -> Bool { store.indexQuotaUse + bytes > indexSoftQuotaBytes }
+
+    func hasSpace(for cost: RequestCost, of user: String?) -> Bool { verdict(on: cost, of: user) == .fits }
+
+    /// Whether a write fits, as far as this member knows now.
+    func verdict(on cost: RequestCost, of user: String?) -> Verdict {
+        if cost.quotaBytes == 0 { return .fits }
+        if status.hasNoSpaceAlarm { return .full }
+        let usedBytes = status.backendBytesInUse.load(ordering: .relaxed)
+        let pendingBytes = status.pendingBytes.load(ordering: .relaxed)
+        let freeBytes = (databaseQuotaBytes ?? .max) &- Int64(clamping: usedBytes) &- Int64(clamping: pendingBytes)
+        if cost.quotaBytes > freeBytes { return .full }
+        if let growth = cost.indexGrowth {
+            if store.isIndexFull { return .full }
+            let isAllowed = indexShares.withLockedValue {
+                $0.allows(growth, of: user, usedBytes: store.indexQuotaUse, now: loop.now)
+            }
+            if !isAllowed { return .exceedsShare }
+        }
+        return cost.quotaBytes &+ reservedBytes > freeBytes ? .contended : .fits
+    }
+
+    // MARK: Reservations
+
+    func reserve(_ bytes: Int64) { reservedBytes += bytes }
+
+    func release(_ bytes: Int64) {
+        assert(bytes <= reservedBytes, "\(bytes) bytes are released, but only \(reservedBytes) are reserved")
+        reservedBytes -= bytes
+    }
+
+    /// - Returns: false if the index has no space for this write.
+    func takeIndexShare(_ growth: IndexGrowth, of user: String?) -> Bool {
+        if growth.bytes > 0, store.isIndexFull { return false }
+        return indexShares.withLockedValue { $0.take(growth, of: user, usedBytes: store.indexQuotaUse, now: loop.now) }
+    }
+
+    // MARK: Waiting
+
+    var hasWaiters: Bool { !waiters.isEmpty }
+
+    /// Lets a write wait for earlier writes and for a running compaction. Raises the alarm if the database or the index is really
+    /// full (etcd api/v3rpc/quota.go), so the member must be up to date. `resume` gets nil if the write fits.
+    func wait(for cost: RequestCost, of user: String?, _ call: ServerCall, then resume: @escaping (RPCStatus?) -> Void)
+    {
+        decide(Waiter(cost: cost, user: user, call: call, deadline: .now() + maxCompactionWait, resume: resume))
+    }
+
+    func checkWaiters() {
+        for waiter in exchange(&waiters, with: []) { decide(waiter) }
+    }
+
+    private func decide(_ waiter: Waiter) {
+        if progress.isStopping { return waiter.resume(.serverStopped) }
+        // Read first: if the compaction has ended, the sizes below are those after it.
+        let isCompacting = status.isCompacting.load(ordering: .acquiring)
+        switch verdict(on: waiter.cost, of: waiter.user) {
+        case .fits: waiter.resume(nil)
+        // Each earlier write gets a result or times out.
+        case .contended: keep(waiter)
+        case .full where status.hasNoSpaceAlarm: waiter.resume(.noSpace)
+        // No alarm: it would stop all members until an operator clears it, although space may be free in a moment.
+        case .full where isCompacting, .exceedsShare where isCompacting:
+            waiter.deadline > .now() ? keep(waiter) : waiter.resume(.noSpace)
+        case .exceedsShare:
+            noteExceededShare(waiter)
+            waiter.resume(.noSpace)
+        case .full:
+            _ = node.propose(
+                Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core), waiter: nil)
+            waiter.resume(.noSpace)
+        }
+    }
+
+    private func noteExceededShare(_ waiter: Waiter) {
+        guard let growth = waiter.cost.indexGrowth else { return }
+        waiter.call.noteRejection(for: .memory)
+        indexShares.withLockedValue {
+            $0.noteRejection(growth, of: waiter.user, usedBytes: store.indexQuotaUse, now: loop.now)
+        }
+    }
+
+    private func keep(_ waiter: Waiter) {
+        waiters.append(waiter)
+        guard waiters.count == 1 else { return }
+        loop.eventLoop.assumeIsolated().scheduleTask(in: Self.pollInterval) { [self] in loop.batch(checkWaiters) }
+    }
+}

@@ -1,0 +1,56 @@
+// The ways into the ``WritePipeline``.
+
+import MoonraftBase
+import MoonraftRPC
+import MoonraftStateMachine
+
+extension Request {
+    /// Proposes a message of the client, and responds with its result.
+    ///
+    /// - Parameters:
+    ///   - response: the fields of the response after its header, if they do not come from the command.
+    ///   - requester: the client, for changes that are logged with their requester.
+    func propose(
+        _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, response: [UInt8]? = nil, requester: String? = nil
+    ) {
+        let command = Command.encode(kind: kind, body: body, caller: caller, activation: activation)
+        WritePipeline(command, of: self, for: .client(showsRevision: true, body: response), requester: requester)
+            .start()
+    }
+
+    /// The same for a command that the service has built.
+    ///
+    /// - Parameter showsRevision: whether the response's header contains the store's revision.
+    func propose(_ command: [UInt8], showsRevision: Bool = true, requester: String? = nil) {
+        let command = Command.evaluated(command, under: activation)
+        let recipient = WritePipeline.Recipient.client(showsRevision: showsRevision, body: nil)
+        WritePipeline(command, of: self, for: recipient, requester: requester).start()
+    }
+
+    /// Proposes an admitted request of a lock, an election or a script, and leaves the call open. After a conflict the completion is not
+    /// called, because the admission completes again.
+    ///
+    /// - Parameter status: translates the errors of the state machine.
+    func propose(
+        _ kind: Command.Kind, _ body: [UInt8], origin: Command.Origin,
+        status: @escaping (ApplyError) -> RPCStatus = RPCStatus.init,
+        then completion: @escaping WritePipeline.Completion
+    ) {
+        let command = body.withUnsafeBytes {
+            Command.encode(kind: kind, origin: origin, body: $0, caller: caller, activation: activation)
+        }
+        WritePipeline(command, of: self, for: .service(status: status, completion)).start()
+    }
+}
+
+extension RequestPath {
+    /// Proposes a command of the member itself, which no plugin evaluates. `done` gets nil once it is applied, or why it has failed.
+    func propose(_ command: [UInt8], then done: @escaping (RPCStatus?) -> Void) {
+        let call = ServerCall.withoutClient(Method.txn.id, on: context.loop)
+        call.requestClass = .critical
+        let recipient = WritePipeline.Recipient.service(status: RPCStatus.init) { result in
+            if case .failure(let status) = result { done(status) } else { done(nil) }
+        }
+        WritePipeline(command, of: Request(call, self), for: recipient).start()
+    }
+}

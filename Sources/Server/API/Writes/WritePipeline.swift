@@ -1,0 +1,258 @@
+// The life of a write, from its admission to its response. Every write of the API takes this path: those of clients, of locks and
+// elections, of scripts, and of the member itself. Request+Writes.swift has the ways in.
+//
+//     stage      what it does                                       waits for
+//     validate   checks the size                                    nothing
+//     estimate   finds the cost, and rejects too costly a write     nothing
+//     reserve    keys      (ConflictQueue)                          scripts that have reserved them
+//                space     (StorageQuota)                           a compaction, or the results of earlier writes
+//                records   (RecordLoader)                           the disk
+//                a slot    (ProposalWindow)                         its client's turn in the log
+//     propose    gives the entry to the replica                     a replica or a leader whose queues are full
+//     complete   releases the reservations, responds, and informs the audit
+//
+// Usually nothing waits, and the entry is in the replica's mailbox when `start` returns. A waiting write keeps its call, and the call
+// is charged for the memory of its request. That bounds all of these queues, so none of them rejects a write for being full.
+
+import MoonraftBase
+import MoonraftMVCC
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftThreads
+import NIOCore
+
+/// Takes one write through the stages above.
+final class WritePipeline: ResponseWaiter, @unchecked Sendable {
+    // Unchecked: it travels to the replica and back. The event loop of the request is the owner.
+    typealias Completion = (Result<ApplyResult, RPCStatus>) -> Void
+
+    /// Who gets the result.
+    enum Recipient {
+        /// The result ends the call. `body` replaces the fields that follow the header.
+        case client(showsRevision: Bool, body: [UInt8]?)
+        /// A service continues with the result, even if the call has ended. `status` translates the errors of the state machine.
+        case service(status: (ApplyError) -> RPCStatus, Completion)
+    }
+
+    /// Reservations of keys are advice, so a write goes ahead after this time.
+    private static let maxKeyWait = TimeAmount.milliseconds(500)
+
+    let loopIndex: Int
+    let requester: String?
+    private let request: Request
+    /// It outlives all requests of its loop.
+    private unowned(unsafe) let context: LoopContext
+    private let entry: [UInt8]
+    private let recipient: Recipient
+    private var cost = RequestCost()
+    private var reservedBytes: Int64 = 0
+    private var slot: ProposalWindow.Slot?
+    /// The replica sets this before it responds, while the loop does not use it.
+    private var times = ProposalTimes()
+
+    /// - Parameter requester: the client, for changes that are logged with their requester.
+    init(_ command: [UInt8], of request: Request, for recipient: Recipient, requester: String? = nil) {
+        self.request = request
+        self.recipient = recipient
+        self.requester = requester
+        let context = request.context
+        self.context = context
+        loopIndex = context.loop.index
+        entry = request.changes?.entry(for: command) ?? command
+    }
+
+    // MARK: Validate and estimate
+
+    func start() {
+        if context.isTooLarge(entry) { return fail(.requestTooLarge) }
+        if let rejection = estimate() { return fail(rejection) }
+        reserveKeys()
+    }
+
+    /// - Returns: the error for a write that costs too much.
+    private func estimate() -> RPCStatus? {
+        cost = context.cost(of: entry, added: request.changes?.additions?.writes)
+        guard let rejection = context.rejection(of: entry, costing: cost) else { return nil }
+        request.call.noteRejection(for: .work)
+        return rejection
+    }
+
+    // MARK: Reserve
+
+    /// Yields to a script that has lost twice against plain writes. A write with tracked reads has had its turn in admission.
+    private func reserveKeys() {
+        guard context.status.reservations.holdsAllWrites, request.changes?.additions?.retry == nil,
+            let queue = request.path.gate?.conflicts,
+            let footprint = ConflictQueue.Footprint(plain: entry, added: request.changes?.request.added ?? []),
+            queue.blocks(footprint, seniority: .max)
+        else { return reserveSpace() }
+        // Only the reservations that exist now hold it back.
+        let seniority = context.status.appliedIndex.load(ordering: .relaxed) &+ 1
+        queue.wait(footprint, seniority: seniority, until: .now() + Self.maxKeyWait) { [self] _ in
+            resume(with: reserveSpace)
+        }
+    }
+
+    private func reserveSpace() {
+        guard context.quota.hasSpace(for: cost, of: indexUser) else { return waitForSpace() }
+        reservedBytes = cost.quotaBytes
+        context.quota.reserve(reservedBytes)
+        loadRecords()
+    }
+
+    private func waitForSpace() {
+        context.waitForSpace(for: cost, of: indexUser, request.call) { [self] error in
+            guard let error else { return resume(with: reserveSpace) }
+            fail(error == .noSpace ? status(for: .noSpace) : error)
+        }
+    }
+
+    private var indexUser: String? { cost.indexGrowth == nil ? nil : request.indexUser }
+
+    /// Loads the records that apply will read, because a turn must not wait for the disk.
+    private func loadRecords() {
+        guard context.reader.isCold else { return reserveSlot() }
+        context.loader.load(recordsOf: entry, in: context.node.store) { [self] hasWaited in
+            hasWaited ? resume(with: reserveSlot) : reserveSlot()
+        }
+    }
+
+    private func reserveSlot() {
+        let window = context.proposals
+        slot = window.acquire(windowBytes, for: request.call)
+        if slot != nil { return takeIndexShare() }
+        window.wait(for: windowBytes, request.call) { [self] granted in
+            guard let granted else { return fail(.tooManyRequests) }
+            slot = granted
+            resume {
+                slot = window.raising(granted, to: windowBytes)
+                takeIndexShare()
+            }
+        }
+    }
+
+    private var windowBytes: Int { ProposalWindow.bytes(of: entry, costing: cost) }
+
+    /// This comes last, because the writes that were ahead in the queues may have used up the share.
+    private func takeIndexShare() {
+        guard let growth = cost.indexGrowth, !context.quota.takeIndexShare(growth, of: indexUser) else {
+            return propose()
+        }
+        release()
+        waitForSpace()
+    }
+
+    /// Continues after a wait. The keys that the write covers may have changed meanwhile, and its cost with them.
+    private func resume(with nextStage: () -> Void) {
+        if isAbandoned { return fail(request.call.status) }
+        if let rejection = estimate() { return fail(rejection) }
+        nextStage()
+    }
+
+    /// A client that has cancelled may have written a newer value by now. A lock or a campaign must still remove its key.
+    private var isAbandoned: Bool {
+        if case .service = recipient, Method(request.call) != .proclaim { return false }
+        return !request.call.isWanted()
+    }
+
+    // MARK: Propose
+
+    private func propose() {
+        if context.isApplyLagging || !context.node.propose(entry, waiter: self, context.turns) { proposeLater() }
+    }
+
+    /// A queue of this member or of its leader is full, so the entry is in no log. It keeps its slot, which slows the writes behind it.
+    private func proposeLater() {
+        context.progress.retry(waitingSince: request.call.arrivedAt) { [self] error in
+            if let error { return fail(RPCStatus(error)) }
+            resume(with: propose)
+        }
+    }
+
+    func finished(_ proposal: FinishedProposal) { times = ProposalTimes(proposal: proposal, finishedAt: .now) }
+
+    func replicaResponded(_ response: ReplicaResponse) {
+        context.loop.assertOwner()
+        switch response {
+        case .applied(let result, let index, let term):
+            complete(result, at: Request.LogPosition(revision: result.revision, index: index, term: term))
+        case .rejected(.tooManyRequests): proposeLater()
+        case .rejected(let error):
+            noteTimes(index: nil)
+            request.trail?.failed(with: error)
+            fail(RPCStatus(error))
+        default: preconditionFailure("a command got the response \(response)")
+        }
+    }
+
+    // MARK: Complete
+
+    private func complete(_ result: ApplyResult, at position: Request.LogPosition) {
+        release(wasApplied: true)
+        noteTimes(index: position.index)
+        if result.error == .conflict, retryConflict(result, at: position) { return }
+        request.trail?.applied(result)
+        let denial = result.unmet.isEmpty ? nil : request.reportUnmetPreconditions(result.unmet)
+        guard let error = result.error else { return succeed(result, at: position) }
+        switch (error, recipient) {
+        case (.pluginsChanged, .client):
+            return Command.body(of: entry).withUnsafeBytes { request.evaluateAgain($0, at: position) }
+        case (.permissionDenied, .client): request.reportRejection()
+        case (.noSpace, _) where !context.status.hasNoSpaceAlarm:
+            // The database has grown since the check. As in etcd, the operator gets the alarm without another write.
+            context.waitForSpace(for: cost, of: nil, request.call) { _ in }
+        default: break
+        }
+        // etcd applies the write that fills its quota too, and its clients know that error.
+        let isResponseLost = result.events != nil && error != .noSpace
+        fail(denial ?? (isResponseLost ? status(for: error).afterApply : status(for: error)), at: position)
+    }
+
+    /// Admits the request again, because keys have changed since its scripts read them. It then gets a new pipeline.
+    private func retryConflict(_ result: ApplyResult, at position: Request.LogPosition) -> Bool {
+        guard let additions = request.changes?.additions,
+            let (status, admitAgain) = additions.lost(result, at: position.index, request.trail?.statistics.take())
+        else { return false }
+        request.conclude(status, at: position)
+        request.call.dropTrailers()
+        admitAgain()
+        return true
+    }
+
+    private func succeed(_ result: ApplyResult, at position: Request.LogPosition) {
+        switch recipient {
+        case .client(let showsRevision, let body):
+            request.respond(
+                revision: showsRevision ? result.revision : 0, term: position.term, body: body ?? result.body,
+                at: position, about: times.description(of: request.call, changed: result.events))
+        case .service(_, let completion):
+            completion(.success(result))
+            request.conclude(.ok, at: position)
+        }
+    }
+
+    private func fail(_ status: RPCStatus, at position: Request.LogPosition = Request.LogPosition()) {
+        release()
+        switch recipient {
+        case .client: request.reject(status, at: position, about: times.description(of: request.call))
+        case .service(_, let completion):
+            completion(.failure(request.trail?.shown(status, on: request.call) ?? status))
+            request.conclude(status, at: position)
+        }
+    }
+
+    private func release(wasApplied: Bool = false) {
+        context.quota.release(exchange(&reservedBytes, with: 0))
+        if let slot = slot.take() { context.proposals.release(slot, wasApplied: wasApplied) }
+    }
+
+    private func status(for error: ApplyError) -> RPCStatus {
+        if case .service(let translate, _) = recipient { translate(error) } else { RPCStatus(error) }
+    }
+
+    private func noteTimes(index: UInt64?) {
+        if case .client = recipient { times.note(on: request.call, index: index, context) }
+    }
+}
