@@ -56,6 +56,14 @@ import Testing
         #expect(patient.failing.isEmpty)
     }
 
+    @Test(arguments: [69, 71]) func theKeyIndexWarnsBeforeItLimitsWrites(percent: Int) {
+        var patient = Patient()
+        patient.gauges["moonraft_index_quota_bytes"] = 1e8
+        patient.gauges["moonraft_index_size_in_use_bytes"] = Double(percent) * 1e6
+        patient.run(seconds: 60)
+        #expect(patient.failing == (percent > 70 ? ["index-filling"] : []))
+    }
+
     @Test func theGrowthBetweenTwoCompactionsIsNoTrend() {
         var patient = Patient()
         patient.gauges["etcd_server_quota_backend_bytes"] = 1e9

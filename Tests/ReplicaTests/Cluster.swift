@@ -70,6 +70,7 @@ final class Cluster {
     private(set) var defragmentations: [MemberID] = []
     private(set) var interruptions: [MemberID] = []
     var machineConfiguration = StateMachineConfiguration()
+    var storeConfiguration = MVCCConfiguration()
     var configure: (inout RecoveryOptions) -> Void = { _ in }
     /// The members' reactions to Hello messages, in order; a test may clear it.
     var handshakes: [HandshakeEffect] = []
@@ -106,7 +107,7 @@ final class Cluster {
     func start(_ id: MemberID) throws {
         guard let entry = members[id] else { return }
         let machine = StateMachine(
-            store: MVCCStore(configuration: MVCCConfiguration()),
+            store: MVCCStore(configuration: storeConfiguration),
             reader: BackendStateRecordReader(entry.member.backend),
             configuration: machineConfiguration)
         let recovered = try Recovered(

@@ -107,6 +107,22 @@ import Testing
         #expect(target == nil)
     }
 
+    @Test func theLeaderCompactsBeforeItsKeyIndexLimitsWrites() throws {
+        let cluster = Cluster(1)
+        cluster.storeConfiguration.indexQuotaBytes = 100_000
+        cluster.configure = { $0.replica.quotaCompaction = QuotaCompaction(percent: 90, retention: 5) }
+        try cluster.startAll()
+        try cluster.elect(1)
+        let long = String(repeating: "k", count: 5000)
+        for number in 0..<13 { try cluster.put("\(number)" + long, by: 1) }
+        try cluster.pass(ticks: 2)
+        #expect(try compactRevision(cluster) == -1)
+
+        try cluster.put(long, by: 1)
+        try cluster.pass(ticks: 2)
+        #expect(try compactRevision(cluster) == 10)
+    }
+
     @Test func theLeaderCompactsNearItsQuotaAndSaysSo() throws {
         let cluster = Cluster(1)
         cluster.machineConfiguration.quotaBytes = 1_000_000

@@ -69,6 +69,18 @@ import Testing
         }
     }
 
+    @Test func aLeaderWithAFullKeyIndexRaisesTheAlarmEvenIfItsDatabaseHasNoQuota() throws {
+        let cluster = Cluster()
+        cluster.machineConfiguration.quotaBytes = -1
+        cluster.storeConfiguration.indexQuotaBytes = 10_000
+        try cluster.startAll()
+        try cluster.elect(1)
+        let asked = try ["a", "b", "c"].map { try cluster.put(String(repeating: $0, count: 5000), by: 2) }
+        #expect(asked.map(error) == [nil, nil, .noSpace])
+        #expect(try cluster.replica(3).machine.hasNoSpaceAlarm)
+        #expect(try cluster.replica(1).exhaustedStorage?.isIndex == true)
+    }
+
     @Test func theLastWriteThatFitsIsAppendedAtOnce() throws {
         try cluster.replica(1).machine.storageBytes = 12_000
         #expect(try propose([put("a")], by: 2)[0].wasApplied)

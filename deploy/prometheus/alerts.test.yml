@@ -143,7 +143,16 @@ tests:
       - {series: 'moonraft_alarms{job="moonraft",instance="a:2379",type="NOSPACE"}', values: '0x230 1x70'}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="moonraft",instance="a:2379"}', values: '0+8000000x300'}
       - {series: 'etcd_server_quota_backend_bytes{job="moonraft",instance="a:2379"}', values: '2000000000x300'}
+      - {series: 'moonraft_index_size_in_use_bytes{job="moonraft",instance="a:2379"}', values: '0+300000x300'}
+      - {series: 'moonraft_index_quota_bytes{job="moonraft",instance="a:2379"}', values: '100000000x300'}
     alert_rule_test:
+      - eval_time: 240m
+        alertname: MoonraftIndexNearlyFull
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-database-is-full
+              summary: "The key index of a:2379 has used more than 70 % of its quota."
       - eval_time: 240m
         alertname: MoonraftNoSpace
         exp_alerts:

@@ -193,6 +193,14 @@ groups:
           summary: "{{ $labels.instance }} will have used its quota in four hours."
           runbook_url: docs/operating/runbook.md#the-database-is-full
 
+      - alert: MoonraftIndexNearlyFull
+        expr: moonraft_index_size_in_use_bytes > 0.7 * moonraft_index_quota_bytes
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The key index of {{ $labels.instance }} has used more than 70 % of its quota."
+          runbook_url: docs/operating/runbook.md#the-database-is-full
+
       - alert: MoonraftNeverCompacted
         expr: moonraft_check_failing{check="never-compacted"} == 1
         for: 2h

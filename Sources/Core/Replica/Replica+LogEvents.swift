@@ -36,11 +36,8 @@ extension Replica {
                 return
             }
             // A member only knows the size of its own backend.
-            let quota = member == raft.id && type == .noSpace ? machine.configuration.effectiveQuotaBytes : nil
-            let bytes = machine.storageBytes &+ Int64(pendingBytes)
-            effects.logEvents.append(
-                .alarmRaised(
-                    type, name(member), by: by, use: quota.map { StorageUse(bytes: bytes, quota: $0) }))
+            let use = member == raft.id && type == .noSpace ? exhaustedStorage : nil
+            effects.logEvents.append(.alarmRaised(type, name(member), by: by, use: use))
         case .memberUpdated(let id):
             guard let member = machine.member(id) else { return }
             if let logEvent = membership.report(updated: member, by: requester(of: entry, waiter)) {

@@ -1,4 +1,4 @@
-// The leader keeps the writes of all members within its quota.
+// The leader keeps the writes of all members within its quotas for the database and the key index.
 //
 // The member that receives a write checks the quota, but it does not see the unfinished writes of other members, and it
 // may lag behind. Only the leader sees them all. It postpones a write that might not fit: the write returns to its
@@ -25,10 +25,13 @@ extension Replica {
         }
     }
 
-    /// Decides which commands the leader may append now. Appends the alarm if the database is full.
+    /// Decides which commands the leader may append now. Appends the alarm if the database or the key index is full.
     func findSpace(for entries: some Sequence<[UInt8]>, now: Instant) -> SpaceDecision {
         var decision = SpaceDecision()
-        guard let quota = machine.configuration.effectiveQuotaBytes else { return decision }
+        // A full index leaves no space, whatever the size of the database.
+        guard let quota = machine.store.isIndexFull ? 0 : machine.configuration.effectiveQuotaBytes else {
+            return decision
+        }
         updateQuotaLedger()
         var budget = QuotaBudget(
             quotaBytes: quota, measuredBytes: machine.storageBytes,
@@ -51,6 +54,27 @@ extension Replica {
         // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
         if !decision.postponed.isEmpty { backend.schedule.requestCommit() }
         return decision
+    }
+
+    /// The use of the database or of the key index, whichever is nearer to rejecting writes.
+    var scarcestStorage: StorageUse {
+        let store = machine.store
+        let index = StorageUse(
+            bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexSoftQuotaBytes), isIndex: true)
+        guard let quota = machine.configuration.effectiveQuotaBytes else { return index }
+        let database = StorageUse(bytes: machine.storageBytes, quota: quota)
+        return index.fraction > database.fraction ? index : database
+    }
+
+    /// What has caused a NOSPACE alarm of this member; nil if it has no quota.
+    var exhaustedStorage: StorageUse? {
+        let store = machine.store
+        if store.isIndexFull {
+            return StorageUse(
+                bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexQuotaBytes), isIndex: true)
+        }
+        let bytes = machine.storageBytes &+ Int64(pendingBytes)
+        return machine.configuration.effectiveQuotaBytes.map { StorageUse(bytes: bytes, quota: $0) }
     }
 
     private func updateQuotaLedger() {

@@ -113,18 +113,18 @@ extension Replica {
     }
 
     private func compactForQuota(_ now: Instant) {
-        let quota = machine.configuration.effectiveQuotaBytes
+        let use = scarcestStorage
         guard
             let target = backend.dueQuotaCompaction(
-                usedBytes: machine.storageBytes, quotaBytes: quota,
+                usedBytes: use.bytes, quotaBytes: use.quota,
                 currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now
             )
         else { return }
-        effects.logEvents.append(
-            .note(
-                .warning,
-                "the database uses \(machine.storageBytes) bytes of its quota of \(quota ?? 0); compacting the history "
-                    + "before revision \(target)"))
+        let reason =
+            use.isIndex
+            ? "the key index uses \(use.bytes) bytes, and limits writes above \(use.quota)"
+            : "the database uses \(use.bytes) bytes of its quota of \(use.quota)"
+        effects.logEvents.append(.note(.warning, "\(reason); compacting the history before revision \(target)"))
         proposeOwn(Command.compact(revision: target, origin: .core), now: now)
     }
 

@@ -196,10 +196,13 @@ package enum Requester: Sendable, Equatable {
     case plugin
 }
 
-/// The size of the backend and its quota, in bytes.
+/// The size of the backend or of the key index, and its quota, in bytes.
 package struct StorageUse: Sendable, Equatable {
     package var bytes: Int64
     package var quota: Int64
+    package var isIndex = false
+
+    var fraction: Double { Double(bytes) / Double(quota) }
 }
 
 /// A request that took longer than `log.slow-request`.

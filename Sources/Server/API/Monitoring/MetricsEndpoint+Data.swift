@@ -106,6 +106,12 @@ extension MetricsEndpoint {
         out.single(
             "moonraft_index_memory_bytes", .gauge, "Memory of the key index.",
             Double(statistics.indexMemoryBytes))
+        out.single(
+            "moonraft_index_size_in_use_bytes", .gauge, "Bytes of the key index that count towards its quota.",
+            Double(store.indexQuotaUse))
+        out.single(
+            "moonraft_index_quota_bytes", .gauge, "Size of the key index at which the NOSPACE alarm is raised.",
+            Double(store.configuration.indexQuotaBytes))
     }
 
     static func leases(_ status: NodeStatus, _ out: inout Exposition) {

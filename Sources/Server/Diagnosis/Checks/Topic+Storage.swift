@@ -152,6 +152,25 @@ extension Topic {
                             """,
                             summary: "{{ $labels.instance }} will have used its quota in four hours."),
                     ]),
+                Check(
+                    name: "index-filling", severity: .warning,
+                    advice: "See which keys fill it. Then delete keys, compact the history, or raise limits.memory.",
+                    command: "moonctl usage",
+                    detector: .anyMember { member in
+                        let used = member["moonraft_index_size_in_use_bytes"]
+                        let quota = member["moonraft_index_quota_bytes"]
+                        // Long keys are rejected from 75 %.
+                        guard quota > 0, used > 0.7 * quota else { return [] }
+                        return [
+                            "The key index uses \(Quantity.percent(used / quota)) of its quota of \(Quantity.size(quota))."
+                        ]
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftIndexNearlyFull", .warning, for: "1m",
+                            "moonraft_index_size_in_use_bytes > 0.7 * moonraft_index_quota_bytes",
+                            summary: "The key index of {{ $labels.instance }} has used more than 70 % of its quota.")
+                    ]),
             ]),
         Topic(
             title: "The history is never compacted",

@@ -52,7 +52,7 @@ package struct LogEventLine: Sendable {
             add("alarm", type.wireName)
             add("member", member)
             if let use {
-                add("db-size-in-use", size: use.bytes)
+                add(use.isIndex ? "index-size-in-use" : "db-size-in-use", size: use.bytes)
                 add("quota", size: use.quota)
             }
             add("by", by)
@@ -409,7 +409,7 @@ package struct LogEventLine: Sendable {
     private static func advice(_ type: AlarmType) -> String {
         switch type {
         case .noSpace:
-            "writes are rejected: compact, or raise storage.quota, then run moonctl alarm disarm"
+            "writes are rejected: compact, or raise storage.quota (limits.memory for the key index), then run moonctl alarm disarm"
         case .corrupt:
             "writes are rejected, because the members' data differ. This member may be the one that is right: see "
                 + "\"The members differ\" in docs/operating/after-a-mistake.md"
