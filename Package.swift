@@ -164,7 +164,7 @@ let package = Package(
         // Transport: connections to clients, to other members and to the collector of traces.
         .target(
             name: "MoonraftDNS",
-            dependencies: ["CMoonraftSupport", nio, nioLocks, nioPosix],
+            dependencies: ["CMoonraftSupport", "MoonraftThreads", nio, nioLocks, nioPosix],
             path: "Sources/Transport/DNS"),
         .target(name: "MoonraftHTTPClient", dependencies: [nio, nioHTTP1], path: "Sources/Transport/HTTPClient"),
         .target(
@@ -185,7 +185,7 @@ let package = Package(
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftTLS",
-            dependencies: ["CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", nio, nioLocks, nioPosix],
+            dependencies: ["CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", "MoonraftThreads", nio, nioPosix],
             path: "Sources/Transport/TLS"),
         .target(
             name: "MoonraftTracing",

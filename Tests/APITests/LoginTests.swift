@@ -179,17 +179,6 @@ import Testing
         }
     }
 
-    @Test func aFullQueueOfPasswordsTakesOnlyFromASenderWhoHasMore() {
-        var queue = FairQueue<String, Int>(limit: 3, limitForEach: 3)
-        func add(_ job: Int, _ sender: String) -> String { "\(queue.add(job, from: sender))" }
-        #expect([add(1, "a"), add(2, "a"), add(3, "b")] == ["added", "added", "added"])
-        #expect(
-            [add(4, "b"), add(5, "a"), add(6, "c"), add(7, "d")] == ["rejected", "rejected", "replaced(2)", "rejected"])
-        #expect(queue.count == 3)
-        #expect([queue.next(), queue.next(), queue.next(), queue.next()] == [1, 3, 6, nil])
-        #expect(queue.count == 0 && add(8, "a") == "added" && queue.next() == 8)
-    }
-
     @Test func hashesOfAllCurrentKindsOfBcryptAreAccepted() {
         let rest = "05$" + String(repeating: "C", count: 53)
         #expect(

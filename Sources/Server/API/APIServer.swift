@@ -26,7 +26,6 @@ package final class APIServer: Sendable {
     /// A loop forgets its services when the server closes, but their requests still have to end then.
     private let services: [NIOLoopBound<APILoop>]
     private let rangeThread: RangeThread
-    private let rangeThreadHandle: OwnedThread
     private let passwords: PasswordThread
     private let policy: PolicyEngine?
     private let console: ConsoleFeed?
@@ -58,7 +57,7 @@ package final class APIServer: Sendable {
         let built = NIOLockedValueBox<[NIOLoopBound<APILoop>]>([])
         let rangeThread = RangeThread(node: node, fatal: fatal)
         self.rangeThread = rangeThread
-        rangeThreadHandle = rangeThread.start()
+        rangeThread.start()
         let passwords = PasswordThread(cost: options.passwordCost)
         self.passwords = passwords
         let slow = options.slowRequestTime
@@ -168,7 +167,6 @@ package final class APIServer: Sendable {
         console?.stop()
         monitor.stop()
         rangeThread.stop()
-        rangeThreadHandle.join()
         passwords.stop()
     }
 

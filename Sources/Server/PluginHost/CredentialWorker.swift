@@ -5,22 +5,30 @@ import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftThreads
-import Synchronization
 
 /// A thread with its own Lua VMs for `authn` hooks that check passwords.
 package final class CredentialWorker: Sendable {
-    private enum Job: Sendable {
-        /// A login has entered `logins`.
-        case login
+    private enum Job {
+        case login(PasswordJob<HookChain>)
         case replace(PluginSet)
         case retire(Handover<HookChain>)
-        case stop
     }
 
-    /// Waiting logins. Further ones are rejected, so a flood of logins can queue only a limited amount of work.
-    private let logins = LoginQueue<(AuthnRequest, @Sendable (AuthnOutcome) -> Void)>(limit: 256, limitForEach: 256)
-    private let jobs = Mailbox<Job>(capacity: 256)
-    private let thread = Mutex<OwnedThread?>(nil)
+    private struct Jobs {
+        /// Each reload adds one job, and one more for each event loop.
+        var reloads: [Job] = []
+        let logins = WeightedQueue<PasswordJob<HookChain>>()
+
+        /// Reloads have priority, so a login is checked by plugins that are at least as new as it is.
+        mutating func next() -> Job? {
+            reloads.isEmpty ? logins.nextRoundRobin().map(Job.login) : reloads.removeFirst()
+        }
+    }
+
+    /// Further logins are rejected, so a flood can queue only a limited amount of work.
+    private static let loginLimits = QueueLimits(maxJobs: 256, maxJobsPerFlow: 256)
+
+    private let worker = Worker(queue: Jobs())
 
     /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait
     /// for a read index first.
@@ -28,8 +36,7 @@ package final class CredentialWorker: Sendable {
         // The thread is the only user from here on.
         let box = Handover(
             PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
-        let handle = OwnedThread(name: "credentials") { [self] in run(set, box.value) }
-        thread.withLock { $0 = handle }
+        worker.start(name: "credentials") { [self] in run(set, box.value) }
     }
 
     /// Calls `done` on the worker's thread, or `drop` on any thread if too many logins wait.
@@ -37,43 +44,36 @@ package final class CredentialWorker: Sendable {
         _ request: AuthnRequest, for call: ServerCall, _ done: @escaping @Sendable (AuthnOutcome) -> Void,
         drop: @escaping @Sendable () -> Void
     ) {
-        if logins.add((request, done), for: call, drop: drop) { jobs.post(.login) }
+        let login = PasswordJob<HookChain>(for: call) { plugins in
+            plugins.beginRequest()
+            done(plugins.authenticate(request))
+        } reject: {
+            drop()
+        }
+        let dropped = worker.withQueue { $0.logins.offer(login, to: login.flow, within: Self.loginLimits) }
+        dropped?.reject()
     }
 
-    func replace(_ set: PluginSet) { jobs.post(.replace(set)) }
+    func replace(_ set: PluginSet) { worker.withQueue { $0.reloads.append(.replace(set)) } }
 
     /// Runs the `shutdown` hooks of an event loop's old VMs, because they may be slow, too.
-    func retire(_ chain: HookChain) { jobs.post(.retire(Handover(chain))) }
+    func retire(_ chain: HookChain) { worker.withQueue { $0.reloads.append(.retire(Handover(chain))) } }
 
-    package func stop() {
-        jobs.post(.stop)
-        thread.withLock { $0 }?.join()
-    }
+    package func stop() { worker.stop() }
 
     private func run(_ set: PluginSet, _ view: PolicyStoreView) {
         var plugins = HookChain(set, role: .worker, storeView: view)
-        var batch: [Job] = []
-        while true {
-            batch.removeAll(keepingCapacity: true)
-            // The login comes first, so it is checked by plugins that are at least as new as it is.
-            let login = logins.next()
-            jobs.take(into: &batch, deadline: Instant.now + (login == nil ? .seconds(1) : .zero))
-            for job in batch {
-                switch job {
-                case .login: break
-                case .replace(let set):
-                    plugins.shutdown()
-                    plugins = HookChain(set, role: .worker, storeView: view)
-                case .retire(let chain): chain.value.shutdown()
-                case .stop:
-                    plugins.shutdown()
-                    return
-                }
-            }
-            if let (request, done) = login {
-                plugins.beginRequest()
-                done(plugins.authenticate(request))
+        while let job = worker.next({ $0.next() }) {
+            switch job {
+            case .login(let login): login.run(with: plugins)
+            case .replace(let set):
+                plugins.shutdown()
+                plugins = HookChain(set, role: .worker, storeView: view)
+            case .retire(let chain): chain.value.shutdown()
             }
         }
+        // Every VM runs its `shutdown` hook, also if the member stops right after a reload.
+        for case .retire(let chain) in worker.withQueue({ exchange(&$0.reloads, with: []) }) { chain.value.shutdown() }
+        plugins.shutdown()
     }
 }

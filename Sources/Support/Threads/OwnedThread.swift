@@ -31,11 +31,24 @@ package final class OwnedThread: Sendable {
     ///   - name: the system shows at most 15 bytes.
     ///   - nice: 0 for threads that clients wait for.
     package init(name: String, nice: Int32 = 0, body: @escaping @Sendable () -> Void) {
-        let start = Unmanaged.passRetained(
-            Start(name: name, nice: nice) { [completion] in
-                body()
-                completion.isDone.store(true, ordering: .releasing)
-            })
+        let start = Start(name: name, nice: nice) { [completion] in
+            body()
+            completion.isDone.store(true, ordering: .releasing)
+        }
+        let (thread, status) = Self.create(start)
+        precondition(status == 0, "pthread_create for \(name): errno \(status)")
+        handle.withLock { $0 = thread }
+    }
+
+    /// Runs `body` on a thread that nobody joins. Returns false if the system has no thread left.
+    package static func startDetached(name: String, body: @escaping @Sendable () -> Void) -> Bool {
+        let (thread, status) = create(Start(name: name, nice: 0, body: body))
+        if status == 0 { pthread_detach(thread) }
+        return status == 0
+    }
+
+    private static func create(_ start: Start) -> (thread: pthread_t, status: Int32) {
+        let retained = Unmanaged.passRetained(start)
         var thread = pthread_t()
         let status = pthread_create(
             &thread, nil,
@@ -46,9 +59,9 @@ package final class OwnedThread: Sendable {
                 if start.nice != 0 { _ = moonraft_thread_set_nice(start.nice) }
                 start.body()
                 return nil
-            }, start.toOpaque())
-        precondition(status == 0, "pthread_create for \(name): errno \(status)")
-        handle.withLock { $0 = thread }
+            }, retained.toOpaque())
+        if status != 0 { retained.release() }
+        return (thread, status)
     }
 
     /// A thread that is neither joined nor detached would keep its stack after its end.

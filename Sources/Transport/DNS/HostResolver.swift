@@ -4,6 +4,7 @@
 // the connect timeout, so one name without a response would fail the connections to all others. Here each lookup has
 // its own thread. It outlives its callers, so even a slow response helps the next attempt.
 
+import MoonraftThreads
 import NIOConcurrencyHelpers
 import NIOCore
 
@@ -113,7 +114,7 @@ package final class HostResolver: Sendable {
         }
         let isStarted =
             lookups <= configuration.maxLookups
-            && startDetachedThread { self.ended(host, self.configuration.lookUp(host)) }
+            && OwnedThread.startDetached(name: "dns") { self.ended(host, self.configuration.lookUp(host)) }
         if !isStarted { ended(host, .failure(NameFailure("too many lookups are running"))) }
     }
 

@@ -1,6 +1,5 @@
-// The system's resolver, and the threads on which it may block.
+// The system's resolver.
 
-import CMoonraftSupport
 import Glibc
 import NIOCore
 
@@ -28,25 +27,4 @@ package struct NameFailure: Error, Equatable {
         }
     }
     return addresses.isEmpty ? .failure(NameFailure("it has no IP address")) : .success(addresses)
-}
-
-/// Runs `body` on a new thread. Returns false if the system has none left.
-func startDetachedThread(_ body: @escaping @Sendable () -> Void) -> Bool {
-    let job = Unmanaged.passRetained(Job(body))
-    var thread = pthread_t()
-    let status = pthread_create(
-        &thread, nil,
-        { argument in
-            _ = moonraft_thread_set_name("dns")
-            if let argument { Unmanaged<Job>.fromOpaque(argument).takeRetainedValue().body() }
-            return nil
-        }, job.toOpaque())
-    if status == 0 { pthread_detach(thread) } else { job.release() }
-    return status == 0
-}
-
-private final class Job {
-    let body: @Sendable () -> Void
-
-    init(_ body: @escaping @Sendable () -> Void) { self.body = body }
 }

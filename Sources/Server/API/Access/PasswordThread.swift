@@ -8,20 +8,10 @@ import Synchronization
 
 /// One thread for the passwords of the cluster's users.
 final class PasswordThread: Sendable {
+    /// One client may queue many passwords, because a proxy may have many users behind it.
+    private static let queueLimits = QueueLimits(maxJobs: 1024, maxJobsPerFlow: 256)
 
-    /// Limits for queued passwords, in total and per client. A proxy may have many users behind it.
-    private static let maxWaiting = 1024
-    private static let maxWaitingOfOne = 256
-
-    private typealias Job = @Sendable (PasswordThread) -> Void
-
-    private enum Signal { case job, stop }
-
-    private let jobs = LoginQueue<Job>(limit: maxWaiting, limitForEach: maxWaitingOfOne)
-    /// Wakes the thread.
-    private let signals = Mailbox<Signal>(capacity: maxWaiting)
-    private let isStopping = Atomic<Bool>(false)
-    private let thread = Mutex<OwnedThread?>(nil)
+    private let worker = Worker(queue: WeightedQueue<PasswordJob<PasswordThread>>())
     private let cost: Int
     /// Compared with the passwords of unknown users, so the response time does not reveal which users exist.
     private let decoy = Mutex<String?>(nil)
@@ -29,8 +19,9 @@ final class PasswordThread: Sendable {
     /// - Parameter cost: the cost of new hashes, from 4 to 31.
     init(cost: Int) {
         self.cost = cost
-        let handle = OwnedThread(name: "passwords") { [self] in run() }
-        thread.withLock { $0 = handle }
+        worker.start(name: "passwords") { [self] in
+            while let job = worker.next({ $0.nextRoundRobin() }) { job.run(with: self) }
+        }
     }
 
     /// Hashes a password for a client. `done` gets an error if bcrypt cannot hash it or too many passwords wait. It runs
@@ -40,7 +31,7 @@ final class PasswordThread: Sendable {
     ) {
         add(for: client) { thread in
             done(Bcrypt.hash(password, cost: thread.cost).map { .success($0) } ?? .failure(.unusablePassword))
-        } drop: {
+        } reject: {
             done(.failure(.tooManyRequests))
         }
     }
@@ -68,33 +59,22 @@ final class PasswordThread: Sendable {
         add(for: client) { thread in
             let isCorrect = Bcrypt.isCorrect(password, hash ?? thread.decoyHash())
             done(.success(isCorrect && hash != nil))
-        } drop: {
+        } reject: {
             done(.failure(.tooManyRequests))
         }
     }
 
     private func add(
-        for client: ServerCall, work: @escaping Job,
-        drop: @escaping @Sendable () -> Void
+        for client: ServerCall, work: @escaping @Sendable (PasswordThread) -> Void,
+        reject: @escaping @Sendable () -> Void
     ) {
-        if jobs.add(work, for: client, drop: drop) { signals.post(.job) }
+        let job = PasswordJob(for: client, work: work, reject: reject)
+        let dropped = worker.withQueue { $0.offer(job, to: job.flow, within: Self.queueLimits) }
+        dropped?.reject()
     }
 
-    func stop() {
-        // The calls of the remaining queued passwords have already ended.
-        isStopping.store(true, ordering: .relaxed)
-        signals.post(.stop)
-        thread.withLock { $0 }?.join()
-    }
-
-    private func run() {
-        var signals: [Signal] = []
-        while !isStopping.load(ordering: .relaxed) {
-            signals.removeAll(keepingCapacity: true)
-            self.signals.take(into: &signals, deadline: .distantFuture)
-            while !isStopping.load(ordering: .relaxed), let job = jobs.next() { job(self) }
-        }
-    }
+    /// Call it after the connections have closed, because queued passwords get no response.
+    func stop() { worker.stop() }
 
     private func decoyHash() -> String {
         decoy.withLock { decoy in

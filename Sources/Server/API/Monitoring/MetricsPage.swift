@@ -32,10 +32,11 @@ final class MetricsPage {
 
     /// Each response is a copy of the page, so one build serves only this many. Connections take turns.
     private static let maxScrapesPerBuild = 16
+    private static let queueLimits = QueueLimits(maxJobs: 4096, maxJobsPerFlow: 128)
 
     private let eventLoop: any EventLoop
     private let build: () -> EventLoopFuture<[UInt8]>
-    private var waiting = FairQueue<ObjectIdentifier, Scrape>(limit: 4096, limitForEach: 128)
+    private let waiting = WeightedQueue<Scrape>()
     private var pace = Pace()
     /// Whether a build is running or scheduled.
     private var isBusy = false
@@ -48,15 +49,14 @@ final class MetricsPage {
     func serve(_ request: HTTPRequest, _ responder: HTTPResponder) {
         let scrape = Scrape(
             responder: responder, acceptsGzip: Self.acceptsGzip(request.header("accept-encoding") ?? ""))
-        switch waiting.add(scrape, from: ObjectIdentifier(request.share)) {
-        case .added: scheduleBuild()
-        case .replaced(let other): other.responder.respond(429)
-        case .rejected: responder.respond(429)
-        }
+        let connection = Flow(sender: String(UInt(bitPattern: ObjectIdentifier(request.share))))
+        let dropped = waiting.offer(scrape, to: connection, within: Self.queueLimits)
+        dropped?.responder.respond(429)
+        scheduleBuild()
     }
 
     private func scheduleBuild() {
-        guard !isBusy, waiting.count > 0 else { return }
+        guard !isBusy, !waiting.isEmpty else { return }
         isBusy = true
         // Even without a wait, the loop must get to its sockets between two builds.
         let start = max(pace.nextBuild, eventLoop.now + .microseconds(200))
@@ -65,7 +65,7 @@ final class MetricsPage {
 
     private func run() {
         var scrapes: [Scrape] = []
-        while scrapes.count < Self.maxScrapesPerBuild, let scrape = waiting.next() {
+        while scrapes.count < Self.maxScrapesPerBuild, let scrape = waiting.nextRoundRobin() {
             if scrape.responder.isOpen { scrapes.append(scrape) }
         }
         if scrapes.isEmpty { return isBusy = false }

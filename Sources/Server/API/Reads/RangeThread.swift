@@ -5,23 +5,16 @@ import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
 import MoonraftThreads
-import NIOConcurrencyHelpers
 import NIOCore
 
 /// Reads long ranges on its own thread, so that they do not block other clients. The flows of all event loops share its time by
 /// fair queueing.
-///
-/// Unchecked: guarded by `lock`, which only `jobs` needs.
-package final class RangeThread: @unchecked Sendable {
-    private enum Signal { case jobAdded, stop }
-
+package final class RangeThread: Sendable {
     /// While writes are late, the thread pauses for at most twice as long as it works.
     private static let shareOfPauses = 0.5
 
-    private let lock = NIOLock()
-    /// The event loops limit their number. They pass on only a few reads of each flow (LongReads, ConcurrencyReads).
-    private let jobs = WeightedQueue<@Sendable (LMDBRecordReader) -> Void>()
-    private let signals = Mailbox<Signal>(capacity: Int(Int32.max))
+    /// The event loops bound the queue. They pass on only a few reads of each flow (LongReads, ConcurrencyReads).
+    private let worker = Worker(queue: WeightedQueue<@Sendable (LMDBRecordReader) -> Void>())
     private let node: Node
     private let fatal: FatalHandler
 
@@ -31,11 +24,11 @@ package final class RangeThread: @unchecked Sendable {
     }
 
     /// Starts the thread; `stop` ends it.
-    package func start() -> OwnedThread {
-        OwnedThread(name: "range") { [self] in run() }
+    package func start() {
+        worker.start(name: "range") { [self] in run() }
     }
 
-    package func stop() { signals.post(.stop) }
+    package func stop() { worker.stop() }
 
     /// Runs `work` on this thread when the flow has its turn. Must be called on the loop of `context`, which also runs `then`.
     func read<Value>(
@@ -52,25 +45,21 @@ package final class RangeThread: @unchecked Sendable {
             counters.longReads.subtract(1, ordering: .relaxed)
             loop.eventLoop.execute { loop.batch { back.body(outcome.value) } }
         }
-        lock.withLock { jobs.add(job, to: flow) }
-        signals.post(.jobAdded)
+        worker.withQueue { $0.add(job, to: flow) }
     }
 
     private func run() {
         let reader: LMDBRecordReader
         do { reader = try node.makeReader() } catch { fatal("\(error)") }
-        var batch: [Signal] = []
-        while true {
-            batch.removeAll(keepingCapacity: true)
-            signals.take(into: &batch, deadline: .distantFuture)
-            for signal in batch {
-                guard signal == .jobAdded, let (flow, job) = lock.withLock({ jobs.next() }) else { return }
-                let start = NIODeadline.now()
-                job(reader)
-                let took = NIODeadline.now() - start
-                lock.withLock { jobs.charge(flow, Int(took.nanoseconds)) }
-                node.status.background.giveWay(after: Instant(start), share: Self.shareOfPauses)
-            }
+        while let (flow, job) = worker.next({ $0.next() }) {
+            let start = NIODeadline.now()
+            job(reader)
+            let took = NIODeadline.now() - start
+            worker.withQueue { $0.charge(flow, Int(took.nanoseconds)) }
+            node.status.background.giveWay(after: Instant(start), share: Self.shareOfPauses)
         }
+        // Each request needs its result, also at a stop, or its audit record would be missing.
+        let remaining = worker.withQueue { exchange(&$0, with: WeightedQueue()) }
+        while let (_, job) = remaining.next() { job(reader) }
     }
 }

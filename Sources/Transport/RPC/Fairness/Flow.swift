@@ -50,6 +50,9 @@ package struct Flow: Hashable, Sendable {
         weight = client.weight * requestClass.weight
     }
 
+    /// The flow of a sender that has not proved an identity. All such flows have the same weight.
+    package init(sender: String) { self.init(client: Client(name: "sender:\(sender)"), requestClass: .normal) }
+
     package static func == (left: Flow, right: Flow) -> Bool {
         left.client.identity == right.client.identity && left.requestClass === right.requestClass
             && left.isLarge == right.isLarge

@@ -1,6 +1,17 @@
 import DequeModule
 import HeapModule
 
+/// How many jobs may wait in a ``WeightedQueue`` whose callers do not bound it.
+package struct QueueLimits: Sendable {
+    let maxJobs: Int
+    let maxJobsPerFlow: Int
+
+    package init(maxJobs: Int, maxJobsPerFlow: Int) {
+        self.maxJobs = maxJobs
+        self.maxJobsPerFlow = maxJobsPerFlow
+    }
+}
+
 /// Jobs in the order of start-time fair queueing (Goyal and others, 1996): the flow that has received the least service for
 /// its weight goes first. A flow gets no credit for the time in which it had no jobs.
 ///
@@ -47,6 +58,23 @@ package final class WeightedQueue<Job> {
         if !line.isInHeap { insert(line) }
     }
 
+    /// Adds a job within limits. A full queue drops the newest job of its longest flow, so a flood cannot keep others out.
+    ///
+    /// - Returns: the job that was dropped, which can be the new one.
+    package func offer(_ job: Job, to flow: Flow, within limits: QueueLimits) -> Job? {
+        let waiting = lines[flow]?.jobs.count ?? 0
+        if waiting >= limits.maxJobsPerFlow { return job }
+        var dropped: Job?
+        if count >= limits.maxJobs {
+            let longest = lines.values.max { $0.jobs.count < $1.jobs.count }
+            guard let longest, longest.jobs.count > waiting + 1 else { return job }
+            dropped = longest.jobs.removeLast()
+            count -= 1
+        }
+        add(job, to: flow)
+        return dropped
+    }
+
     /// The job that ``next()`` would return.
     package var first: Job? { firstLine()?.jobs.first }
 
@@ -57,6 +85,14 @@ package final class WeightedQueue<Job> {
         virtualTime = max(virtualTime, line.start)
         count -= 1
         return (line.flow, line.jobs.removeFirst())
+    }
+
+    /// Takes the next job, and moves its flow behind the others without a charge. Use it where anybody can create flows: a
+    /// charged flow would wait for as long as new ones keep arriving.
+    package func nextRoundRobin() -> Job? {
+        guard let (_, job) = next() else { return nil }
+        requeueFirstLine()
+        return job
     }
 
     /// Removes the first job of a flow, out of turn.
@@ -71,11 +107,15 @@ package final class WeightedQueue<Job> {
         while let position = heap.min {
             let line = position.line
             if !line.jobs.isEmpty, line.start == position.start { return line }
-            _ = heap.popMin()
-            line.isInHeap = false
-            if !line.jobs.isEmpty { insert(line) }
+            requeueFirstLine()
         }
         return nil
+    }
+
+    private func requeueFirstLine() {
+        guard let line = heap.popMin()?.line else { return }
+        line.isInHeap = false
+        if !line.jobs.isEmpty { insert(line) }
     }
 
     private func insert(_ line: Line) {
