@@ -101,7 +101,7 @@ let package = Package(
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
             path: "Sources/Support/Cryptography"),
         .target(name: "MoonraftGoText", dependencies: ["MoonraftBase"], path: "Sources/Support/GoText"),
-        .target(name: "MoonraftLogging", dependencies: ["MoonraftText", logging], path: "Sources/Support/Logging"),
+        .target(name: "MoonraftLogging", dependencies: ["MoonraftBase", "MoonraftText", logging], path: "Sources/Support/Logging"),
         .target(
             name: "MoonraftMetrics",
             dependencies: ["MoonraftBase"],
@@ -401,6 +401,7 @@ let package = Package(
         .testTarget(
             name: "MoonraftTracingTests", dependencies: ["MoonraftSettings", "MoonraftTracing"],
             path: "Tests/TracingTests"),
+        .testTarget(name: "MoonraftBaseTests", dependencies: ["MoonraftBase"], path: "Tests/BaseTests"),
         .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
         .testTarget(
             name: "MoonraftLibraryTests",

@@ -130,7 +130,7 @@ import Testing
         let loop = try fixture.loop(hook: "authz", body: "return false, 'not ' .. a.value")
         for _ in 0..<50 { _ = loop.authorize(put("/a", "hunter2-hunter2"), alice) }
         let lines = fixture.log.all.filter { $0.message == "request rejected" }
-        #expect(lines.count == Int(LogRateLimit.linesPerSecond))
+        #expect(lines.count == LogRateLimit.linesPerSecond)
         let fields = Dictionary(uniqueKeysWithValues: lines[0].fields.map { ($0.name, $0.value) })
         #expect(
             fields == [

@@ -106,19 +106,6 @@ import Testing
         #expect(sum.durations.decimal(method).sumSeconds == 5 && sum.durations.decimal(method).counts.reduce(0, +) == 4)
     }
 
-    @Test func aBucketNeverHoldsMoreThanItsCapacity() {
-        let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
-        func taken(_ bucket: inout RateBucket, after time: TimeAmount) -> Int {
-            (0..<100).count { _ in bucket.take(now: start + time) }
-        }
-        var bucket = RateBucket(burst: 5, perSecond: 10, now: start)
-        bucket.credit(50)
-        #expect(
-            [0, 99, 100, 400, 60_000, 9_000_000].map { taken(&bucket, after: .milliseconds($0)) } == [5, 0, 1, 3, 5, 5])
-        var saving = RateBucket(burst: 5, perSecond: 10, savedSeconds: 2, now: start)
-        #expect([0, 60].map { taken(&saving, after: .seconds($0)) } == [5, 20])
-    }
-
     @Test func timeoutsHaveSixUnits() {
         let read = ["7n", "7u", "7m", "7S", "7M", "7H"].map {
             Array($0.utf8).withUnsafeBytes(RequestHead.parseTimeout)?.nanoseconds

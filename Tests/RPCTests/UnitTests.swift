@@ -162,15 +162,4 @@ import Testing
             #expect(parse(bad) == nil, "\(bad)")
         }
     }
-
-    @Test func rateBucketHoldsItsRate() {
-        let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
-        var bucket = RateBucket(burst: 10, perSecond: 100, now: start)
-        var taken = 0
-        for milli in 0..<2000 {
-            let now = start + .milliseconds(Int64(milli))
-            for _ in 0..<3 where bucket.take(now: now) { taken += 1 }
-        }
-        #expect(taken >= 190 && taken <= 215, "\(taken)")
-    }
 }

@@ -10,6 +10,9 @@ package struct Instant: Hashable, Comparable, Sendable {
 
     package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
+    /// From seconds since the clock's origin, as plugins count them.
+    package init(seconds: Double) { nanoseconds = seconds > 0 ? UInt64(exactly: (seconds * 1e9).rounded()) ?? .max : 0 }
+
     /// For something that is due at once, or has never happened.
     package static var distantPast: Instant { Instant(nanoseconds: 0) }
     /// For something that is never due.

@@ -8,8 +8,6 @@ struct PaceController {
     static let period = Duration.milliseconds(100)
     /// Work pauses for at most this multiple of its own time, so it always ends.
     static let maxFactor = 4.0
-    /// Clients do not feel a sync that is quicker than this, or than four times the usual one.
-    private static let harmlessSync = Duration.milliseconds(15)
     /// Without a sync for this long, nobody writes.
     private static let idleTime = Duration.seconds(1)
 
@@ -17,20 +15,18 @@ struct PaceController {
     private var lastSync = Instant.distantPast
     private var periodEnd = Instant.distantPast
     private var isPeriodSlow = false
-    /// It follows quicker syncs at once, and slower ones within a minute or so.
-    private var usual: Duration?
+    private var signal = LatencySignal(.syncs)
 
     mutating func synced(in time: Duration, now: Instant) {
         if now >= periodEnd {
             if !isPeriodSlow { factor *= 0.8 }
             isPeriodSlow = false
             periodEnd = now + Self.period
-            usual = usual.map { $0 + $0 / 200 }
         }
-        let usual = min(usual ?? time, time)
-        self.usual = usual
         lastSync = now
-        if time > max(Self.harmlessSync, usual * 4) { slowDown() }
+        let latency = time.wholeNanoseconds
+        signal.observe(nanoseconds: latency, now: now)
+        if signal.isLate(nanoseconds: latency) { slowDown() }
     }
 
     /// Call it when clients have felt a delay.

@@ -176,8 +176,9 @@ final class LogWriter: Sendable {
                     // With direct I/O the write waits for the disk too. Alerts on slow syncs must see that time.
                     let elapsed = Instant.now - begun
                     syncDurations.observe(elapsed)
-                    status.syncs.note(batches, during: begun...begun + elapsed)
-                    status.background.noteSync(elapsed, endedAt: begun + elapsed)
+                    let ended = begun + elapsed
+                    status.syncs.note(batches, during: begun...ended)
+                    status.background.noteSync(elapsed, endedAt: ended)
                     lastSync.store(elapsed.wholeNanoseconds, ordering: .relaxed)
                     if elapsed > slowTime { onSlow(elapsed) }
                 }

@@ -1,3 +1,5 @@
+import MoonraftBase
+
 /// A log line from a plugin, or from the host about a plugin.
 package struct PluginLogEntry: Sendable {
     package enum Level: String, Sendable { case debug, info, warning = "warn", error }
@@ -18,10 +20,9 @@ package struct PluginLogEntry: Sendable {
 /// Limits the rate of log lines of one kind. The next line says how many were left out.
 package struct LogRateLimit: Sendable {
     /// Lines a second. Clients can cause any number of them.
-    package static let linesPerSecond = 10.0
+    package static let linesPerSecond = 10
 
-    private var lines = linesPerSecond
-    private var last = -Double.infinity
+    private var lines = RateBucket(burst: linesPerSecond, perSecond: linesPerSecond)
     private var dropped = 0
 
     package init() {}
@@ -29,13 +30,10 @@ package struct LogRateLimit: Sendable {
     /// Returns nil if no line may be written now, otherwise the number of lines left out since the last one. `now` is
     /// in monotonic seconds.
     package mutating func take(now: Double) -> Int? {
-        lines = min(Self.linesPerSecond, lines + max(0, now - last) * Self.linesPerSecond)
-        last = now
-        guard lines >= 1 else {
+        guard lines.take(now: Instant(seconds: now)) else {
             dropped += 1
             return nil
         }
-        lines -= 1
         defer { dropped = 0 }
         return dropped
     }

@@ -5,6 +5,7 @@
 // settles where about one tick in four has one slow request, which a busy member's 99th percentile hardly shows.
 
 import DequeModule
+import MoonraftBase
 
 /// The rate of a leader's snapshot transfers.
 struct SnapshotThrottle {
@@ -18,8 +19,6 @@ struct SnapshotThrottle {
     static let idleTicks = 5
     /// How many ticks with requests define the usual latency.
     static let historyTicks = 5...50
-    /// A latency below this is never a reason to slow down.
-    static let negligibleLatency: Duration = .microseconds(500)
 
     /// The slowest request of the last ticks that no transfer disturbed, oldest first.
     private var history: Deque<Duration> = []
@@ -46,16 +45,8 @@ struct SnapshotThrottle {
         }
         ticksWithoutRequest = 0
         guard isTransferring else { return }
-        guard let tolerated else { return rate = Self.minimumRate }
-        rate = latency > tolerated ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maxRate)
-    }
-
-    /// The highest latency that does not count as slow; nil while too little is known. It is at least the history's
-    /// 90th percentile, or a machine with uneven latencies would always send at the lowest rate.
-    private var tolerated: Duration? {
-        guard history.count >= Self.historyTicks.lowerBound else { return nil }
-        let sorted = history.sorted()
-        let median = sorted[sorted.count / 2]
-        return max(median + median / 2, sorted[sorted.count * 9 / 10], Self.negligibleLatency)
+        guard history.count >= Self.historyTicks.lowerBound else { return rate = Self.minimumRate }
+        let isLate = LatencySignal(.slowestRequests, undisturbed: history).isLate(nanoseconds: latency.wholeNanoseconds)
+        rate = isLate ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maxRate)
     }
 }

@@ -1,11 +1,12 @@
+import MoonraftBase
 import MoonraftText
 
 /// Limits the rate of records for unauthenticated callers, and summarizes the excess. Without it, anybody who reaches
 /// the port could push all other records out of the audit files. A pure value; times are monotonic seconds.
 package struct UnauthenticatedTally: Sendable {
     /// The burst and the rate per second of requests that get their own records.
-    package static let burst = 100.0
-    package static let perSecond = 1.0
+    package static let burst = 100
+    package static let perSecond = 1
     /// A summary is due after this many seconds, or when the requests have paused for `pause`.
     package static let period = 10.0
     package static let pause = 1.0
@@ -48,20 +49,13 @@ package struct UnauthenticatedTally: Sendable {
         var logins = Counts()
     }
 
-    private var allowance = burst
-    private var refilled = -Double.infinity
+    private var records = RateBucket(burst: burst, perSecond: perSecond)
     private var sum: Sum?
 
     package init() {}
 
     /// Whether the next request gets its own records. If not, pass its result to ``add(_:now:)``.
-    package mutating func admit(now: Double) -> Bool {
-        allowance = min(Self.burst, allowance + max(0, now - refilled) * Self.perSecond)
-        refilled = max(refilled, now)
-        guard allowance >= 1 else { return false }
-        allowance -= 1
-        return true
-    }
+    package mutating func admit(now: Double) -> Bool { records.take(now: Instant(seconds: now)) }
 
     package mutating func add(_ record: AuditRecord, now: Double) {
         var sum = sum.take() ?? Sum(began: now, latest: now, fromMicroseconds: record.microseconds)

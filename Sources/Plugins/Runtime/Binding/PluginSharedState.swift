@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftLogging
 import MoonraftPluginSinks
 import Synchronization
@@ -16,9 +17,10 @@ package final class PluginSharedState: Sendable {
     /// The conflicts of its admission hooks.
     package let hookConflicts = ScriptStatistics()
     private let remoteSinks = Mutex([String: SinkDelivery]())
-    private let logBucket = Mutex((tokens: -1.0, last: 0.0))
+    /// Nil until the script writes its first line.
+    private let scriptLines = Mutex<RateBucket?>(nil)
     private let boundedLines = Mutex(LogRateLimit())
-    private let lastSlowWarning = Mutex(-Double.infinity)
+    private let slowWarnings = Mutex(RateBucket(burst: 1, perSecond: 1))
 
     struct Statistics {
         var memory: [ObjectIdentifier: Int] = [:]
@@ -106,24 +108,13 @@ package final class PluginSharedState: Sendable {
     func takeLine(now: Double) -> Int? { boundedLines.withLock { $0.take(now: now) } }
 
     /// True at most once a second. The warning is the host's, so it does not use up the lines of the script.
-    func mayWarnOfSlowHook(now: Double) -> Bool {
-        lastSlowWarning.withLock { last in
-            guard now - last >= 1 else { return false }
-            last = now
-            return true
-        }
-    }
+    func mayWarnOfSlowHook(now: Double) -> Bool { slowWarnings.withLock { $0.take(now: Instant(seconds: now)) } }
 
     /// Whether the script may write one more log line; `now` in monotonic seconds.
     func mayLog(now: Double, perSecond: Int) -> Bool {
-        let allowed = logBucket.withLock { bucket in
-            let full = Double(perSecond)
-            if bucket.tokens < 0 { bucket = (full, now) }
-            bucket.tokens = min(full, bucket.tokens + max(0, now - bucket.last) * full)
-            bucket.last = now
-            guard bucket.tokens >= 1 else { return false }
-            bucket.tokens -= 1
-            return true
+        let allowed = scriptLines.withLock { lines in
+            if lines == nil { lines = RateBucket(burst: perSecond, perSecond: perSecond) }
+            return lines?.take(now: Instant(seconds: now)) == true
         }
         if !allowed { statistics.withLock { $0.logDropped &+= 1 } }
         return allowed

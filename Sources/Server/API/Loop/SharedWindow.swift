@@ -1,6 +1,7 @@
 // The log, the disks and the links between members serve entries in order. So a small write can pass large ones only before it
 // is proposed, and the queues behind that point must stay short.
 
+import MoonraftBase
 import MoonraftRPC
 import NIOConcurrencyHelpers
 import NIOCore
@@ -8,36 +9,24 @@ import NIOCore
 /// Finds the least amount of entries in flight that keeps the log busy, from their latency, as TCP Vegas does. It reads no clock.
 struct WindowController {
     static let minBytes = 128 << 10
-    /// Entries may take this much longer than the quickest recent one, or half of its time if that is more.
-    static let targetDelay = TimeAmount.milliseconds(15)
-    /// How long the quickest latency is remembered: for one or two such periods.
-    private static let period = TimeAmount.seconds(10)
 
     private(set) var bytes = WindowController.minBytes
     private let maxBytes: Int
-    private var quickest = (current: TimeAmount.hours(1), previous: TimeAmount.hours(1))
-    private var periodEnd = NIODeadline.distantPast
+    private var signal = LatencySignal(.proposals)
     private var shrunkAt = NIODeadline.distantPast
 
     init(maxBytes: Int) { self.maxBytes = max(maxBytes, Self.minBytes) }
 
     /// Whether an entry with this latency has waited too long behind others.
-    func isLate(_ latency: TimeAmount) -> Bool { latency > base + allowedDelay }
+    func isLate(_ latency: TimeAmount) -> Bool { signal.isLate(nanoseconds: latency.nanoseconds) }
 
     /// Whether an entry with this latency has waited far too long behind others.
-    func isVeryLate(_ latency: TimeAmount) -> Bool { latency > base + allowedDelay + allowedDelay }
-
-    private var base: TimeAmount { min(quickest.current, quickest.previous) }
-    private var allowedDelay: TimeAmount { max(Self.targetDelay, .nanoseconds(base.nanoseconds / 2)) }
+    func isVeryLate(_ latency: TimeAmount) -> Bool { signal.isVeryLate(nanoseconds: latency.nanoseconds) }
 
     /// - Parameter isFull: whether entries wait for the window.
     mutating func applied(cost: Int, proposedAt: NIODeadline, now: NIODeadline, isFull: Bool) {
         let latency = now - proposedAt
-        if now >= periodEnd {
-            quickest = (latency, quickest.current)
-            periodEnd = now + Self.period
-        }
-        quickest.current = min(quickest.current, latency)
+        signal.observe(nanoseconds: latency.nanoseconds, now: Instant(now))
         if !isLate(latency) {
             // A window that is not needed shrinks, so that the next burst does not find it wide open.
             bytes += isFull ? cost / 4 : -cost / 16

@@ -21,10 +21,15 @@ struct LogEventBudget {
     }
 
     private struct Usage {
-        var periodEnd: Instant
-        var allowed = linesPerPeriod
+        var lines: RateBucket
         var leftOut = 0
         var newest: (event: NodeLogEvent, at: Instant)?
+
+        init(now: Instant, startsEmpty: Bool = false) {
+            lines = RateBucket(burst: linesPerPeriod, every: period, startsEmpty: startsEmpty, now: now)
+        }
+
+        var periodEnd: Instant { lines.nextRefill }
 
         /// Whether the period has ended and no event was omitted in it.
         func isOver(at now: Instant) -> Bool { newest == nil && periodEnd <= now }
@@ -48,13 +53,11 @@ struct LogEventBudget {
             topics = topics.filter { !$0.value.isOver(at: now) }
             if topics.count >= Self.maxTopics { topic.subject = 0 }
         }
-        var usage = topics[topic] ?? Usage(periodEnd: now + Self.period)
-        if usage.isOver(at: now) { usage = Usage(periodEnd: now + Self.period) }
+        var usage = topics[topic] ?? Usage(now: now)
         defer { topics[topic] = usage }
-        if hasRoom, usage.allowed > 0 {
-            usage.allowed -= 1
-            return .report
-        }
+        // The summary of omitted events must come before the lines of the next period.
+        if usage.newest == nil { usage.lines.refill(now: now) }
+        if hasRoom, usage.lines.takeWithoutRefill() { return .report }
         let isFirst = usage.newest == nil
         usage.leftOut += 1
         usage.newest = (event, now)
@@ -77,7 +80,7 @@ struct LogEventBudget {
             }
             summaries.append(
                 Summary(event: newest.event, others: usage.leftOut - 1, age: now - newest.at))
-            topics[topic] = Usage(periodEnd: now + Self.period, allowed: 0)
+            topics[topic] = Usage(now: now, startsEmpty: true)
         }
         return summaries.sorted { $0.age > $1.age }
     }

@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 
 /// Limits frames that cost the server time and the peer nothing: resets, pings, control frames, tiny frames, rejected
@@ -33,6 +34,7 @@ struct ConnectionGuard {
         connectionWindowBytes = limits.connectionWindowBytes
         controlFrameCredit = limits.controlFrameCredit
         pings = PingPolicy(limits)
+        let now = Instant(nanoseconds: now.uptimeNanoseconds)
         resets = RateBucket(
             burst: limits.maxResetBurst, perSecond: limits.resetsPerSecond, savedSeconds: limits.savedResetSeconds,
             now: now)
@@ -113,5 +115,13 @@ struct ConnectionGuard {
     mutating func sentHeadersOrData() {
         pings.sentHeadersOrData()
         control.credit(controlFrameCredit)
+    }
+}
+
+extension RateBucket {
+    /// Refills the bucket only when it is empty, which keeps the path of a frame short. After a quiet time, a connection
+    /// can therefore use up to two bursts.
+    fileprivate mutating func take(now: NIODeadline) -> Bool {
+        takeWithoutRefill() || take(now: Instant(nanoseconds: now.uptimeNanoseconds))
     }
 }
