@@ -7,6 +7,7 @@ import MoonraftText
 enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [
         ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics), ("record", record),
+        ("request", request),
     ]
 
     /// Returns the document with up-to-date lists; nil if one is missing.
@@ -23,6 +24,14 @@ enum ReferenceLists {
 
     private static func table(_ columns: [String], _ rows: [[String]]) -> String {
         ([columns, columns.map { _ in "---" }] + rows).map { "| \($0.joined(separator: " | ")) |\n" }.joined()
+    }
+
+    private static var request: String {
+        let operations = [
+            ["`#req`, `req:op(i)`, `req:ops()`", "number of ops, op `i` from 1, all ops"],
+            ["`req.kind`, `req.key`, `req.range_end`, `req.value`, `req.value_size`", "fields of the first op"],
+        ]
+        return table(["Field", "Meaning"], RequestField.all.map { ["`req.\($0.name)`", $0.summary] } + operations)
     }
 
     private static var record: String {

@@ -721,17 +721,17 @@ function file:read() end
 
 ---@class moonraft.req
 ---@field rpc moonraft.rpc
----@field write boolean
 ---@field revision integer
+---@field lease integer
+---@field write boolean
 ---@field ttl integer
+---@field lease_keys integer?
 ---@field name string?
 ---@field kind moonraft.kind
 ---@field key string
 ---@field range_end string?
 ---@field value string?
 ---@field value_size integer?
----@field lease integer?
----@field lease_keys integer?
 local req = {}
 
 ---Op `i`, from 1.
@@ -900,8 +900,9 @@ function cred:metadata(name) end
 
 ---@class moonraft.rec
 ---@field rpc moonraft.rpc
----@field write boolean
 ---@field revision integer
+---@field lease integer
+---@field write boolean
 ---@field ttl integer
 ---@field name string?
 ---@field kind moonraft.kind
@@ -909,7 +910,6 @@ function cred:metadata(name) end
 ---@field range_end string?
 ---@field value string?
 ---@field value_size integer?
----@field lease integer?
 ---@field user string?
 ---@field roles string[]
 ---@field peer string?

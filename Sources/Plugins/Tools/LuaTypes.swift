@@ -56,7 +56,6 @@ package enum LuaTypes {
         ---@field range_end string?
         ---@field value string?
         ---@field value_size integer?
-        ---@field lease integer?
 
         """
 
@@ -68,21 +67,14 @@ package enum LuaTypes {
 
         """
 
-    private static let requestFields = """
-        ---@field rpc moonraft.rpc
-        ---@field write boolean
-        ---@field revision integer
-        ---@field ttl integer
-        ---@field name string?
-
-        """
+    private static func lines(_ fields: [RequestField]) -> String {
+        fields.map { "---@field \($0.name) \($0.luaType)\n" }.joined()
+    }
 
     private static let fields: [String: String] = [
-        "req": requestFields + operationFields + """
-            ---@field lease_keys integer?
-
-            """,
+        "req": lines(RequestField.all) + operationFields,
         "op": operationFields + """
+            ---@field lease integer?
             ---@field path string
             ---@field write boolean
             ---@field prev_kv boolean
@@ -102,7 +94,7 @@ package enum LuaTypes {
 
             """,
         "id": identityFields,
-        "rec": requestFields + operationFields + identityFields
+        "rec": lines(RequestField.all.filter(\.isInRecords)) + operationFields + identityFields
             + RecordField.all.map { "---@field \($0.name) \($0.luaType)\n" }.joined(),
         "cred": """
         ---@field kind "password"|"token"|"session"

@@ -5,13 +5,14 @@
 #include <string.h>
 
 enum {
-    // Text fields of the view, then its integers, then the others.
+    // Text fields of the view, then its integers, then the others. The low bits of the first four kinds are the slot.
+    SLOT_MASK = 63,
     FIELD_TEXT = 0,
-    FIELD_INT = 100,
-    FIELD_BOOL = 200,
-    FIELD_OTHER = 300,
+    FIELD_INT = 64,
+    FIELD_BOOL = 128,
+    FIELD_COUNT = 192,
+    FIELD_OTHER = 256,
     FIELD_ROLES = FIELD_OTHER,
-    FIELD_LEASE_KEYS,
     FIELD_PASSWORD,
     FIELD_TOKEN,
     // Fields of an op. req and rec have them too, and then mean op 1.
@@ -43,23 +44,18 @@ typedef struct {
 
 #define TEXT(x) (FIELD_TEXT + MOONRAFT_TEXT_##x)
 #define INTEGER(x) (FIELD_INT + MOONRAFT_INT_##x)
-#define BOOLEAN(x) (FIELD_BOOL + MOONRAFT_INT_##x)
 
-static const field req_fields[] = {
-    {"rpc", TEXT(RPC)}, {"name", TEXT(NAME)}, {"revision", INTEGER(REVISION)}, {"ttl", INTEGER(TTL)},
-    {"lease", INTEGER(LEASE)}, {"lease_keys", FIELD_LEASE_KEYS}, {"write", BOOLEAN(WRITE)}, {"kind", OP_KIND},
-    {"key", OP_KEY}, {"range_end", OP_RANGE_END}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE}, {NULL, 0},
+// The declared fields are appended to those of the first op and of id. A field without a name ends each list.
+enum { FIRST_OP_FIELDS = 5, ID_FIELDS = 4, MAX_REQ_FIELDS = FIRST_OP_FIELDS + MOONRAFT_TEXTS + MOONRAFT_INTS };
+static field req_fields[MAX_REQ_FIELDS + 1] = {
+    {"kind", OP_KIND}, {"key", OP_KEY}, {"range_end", OP_RANGE_END}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE},
 };
 static const field id_fields[] = {
     {"user", TEXT(USER)}, {"roles", FIELD_ROLES}, {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)}, {NULL, 0},
 };
-// The declared fields follow those that rec shares with req and id.
-enum { SHARED_REC_FIELDS = 15 };
-static field rec_fields[SHARED_REC_FIELDS + MOONRAFT_RECORD_FIELDS + 1] = {
-    {"rpc", TEXT(RPC)}, {"name", TEXT(NAME)}, {"revision", INTEGER(REVISION)}, {"ttl", INTEGER(TTL)},
-    {"lease", INTEGER(LEASE)}, {"write", BOOLEAN(WRITE)}, {"kind", OP_KIND}, {"key", OP_KEY},
-    {"range_end", OP_RANGE_END}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE}, {"user", TEXT(USER)},
-    {"roles", FIELD_ROLES}, {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)},
+static field rec_fields[MAX_REQ_FIELDS + ID_FIELDS + MOONRAFT_RECORD_FIELDS + 1] = {
+    {"kind", OP_KIND}, {"key", OP_KEY}, {"range_end", OP_RANGE_END}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE},
+    {"user", TEXT(USER)}, {"roles", FIELD_ROLES}, {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)},
 };
 static int32_t record_types[MOONRAFT_RECORD_FIELDS];
 static const field cred_fields[] = {
@@ -79,10 +75,29 @@ static const field op_fields[] = {
     {"serializable", OP_FLAG + MOONRAFT_FLAG_SERIALIZABLE}, {NULL, 0},
 };
 
+static void append_field(field *list, field added) {
+    while (list->name) list++;
+    *list = added;
+}
+
+int moonraft_declare_request_field(int32_t slot, const char *name, int32_t type, int32_t is_in_records) {
+    static const int codes[] = {
+        [MOONRAFT_REQUEST_TEXT] = FIELD_TEXT, [MOONRAFT_REQUEST_INTEGER] = FIELD_INT,
+        [MOONRAFT_REQUEST_BOOLEAN] = FIELD_BOOL, [MOONRAFT_REQUEST_COUNT] = FIELD_COUNT,
+    };
+    int slots = type == MOONRAFT_REQUEST_TEXT ? (int)MOONRAFT_TEXTS : (int)MOONRAFT_INTS;
+    char *copy = slot >= 0 && slot < slots && slot <= SLOT_MASK ? strdup(name) : NULL;
+    if (!copy) return 0;
+    field declared = {copy, codes[type] + slot};
+    append_field(req_fields, declared);
+    if (is_in_records) append_field(rec_fields, declared);
+    return 1;
+}
+
 int moonraft_declare_record_field(int32_t slot, const char *name, int32_t type) {
     char *copy = slot >= 0 && slot < MOONRAFT_RECORD_FIELDS ? strdup(name) : NULL;
     if (!copy) return 0;
-    rec_fields[SHARED_REC_FIELDS + slot] = (field){copy, FIELD_RECORD + slot};
+    append_field(rec_fields, (field){copy, FIELD_RECORD + slot});
     record_types[slot] = type;
     return 1;
 }
@@ -100,6 +115,14 @@ static int push_slice(lua_State *L, const moonraft_view *view, slice s) {
         lua_pushnil(L);
     else
         lua_pushlstring(L, (const char *)view_at(view, s), s.count);
+    return 1;
+}
+
+static int push_count(lua_State *L, int64_t count_plus_one) {
+    if (count_plus_one == 0)
+        lua_pushnil(L);
+    else
+        lua_pushinteger(L, count_plus_one - 1);
     return 1;
 }
 
@@ -199,15 +222,11 @@ int object_answer(const moonraft_view *view, int32_t kind, int32_t number, int c
         return 1;
     }
     if (code < FIELD_OTHER) {
-        a->integer = view->integers[code < FIELD_BOOL ? code - FIELD_INT : code - FIELD_BOOL];
+        a->integer = view->integers[code & SLOT_MASK];
         if (code == INTEGER(LEASE) && has_op && view->ops[0].op.kind == MOONRAFT_OP_PUT) {
             a->type = 1;
             a->integer = view->ops[0].op.lease;
         }
-        return 1;
-    }
-    if (code == FIELD_LEASE_KEYS) {
-        a->integer = view->integers[MOONRAFT_INT_LEASE_KEYS];
         return 1;
     }
     if (code < FIELD_OP) return 0;
@@ -262,7 +281,7 @@ int object_index(lua_State *L) {
         lua_pushinteger(L, view->integers[code - FIELD_INT]);
         return 1;
     }
-    if (code < FIELD_OTHER) {
+    if (code < FIELD_COUNT) {
         lua_pushboolean(L, view->integers[code - FIELD_BOOL] != 0);
         return 1;
     }
@@ -278,12 +297,6 @@ int object_index(lua_State *L) {
             lua_setmetatable(L, -2);
         }
         return 1;
-    case FIELD_LEASE_KEYS:
-        if (view->integers[MOONRAFT_INT_LEASE_KEYS] == 0)
-            lua_pushnil(L);
-        else
-            lua_pushinteger(L, view->integers[MOONRAFT_INT_LEASE_KEYS] - 1);
-        return 1;
     case FIELD_PASSWORD:
     case FIELD_TOKEN: {
         int64_t number = view->integers[code == FIELD_TOKEN ? MOONRAFT_INT_TOKEN : MOONRAFT_INT_PASSWORD];
@@ -293,7 +306,7 @@ int object_index(lua_State *L) {
             handle_push(L, MOONRAFT_HANDLE_SECRET, (int32_t)number);
         return 1;
     }
-    default: lua_pushnil(L); return 1;
+    default: return push_count(L, view->integers[code - FIELD_COUNT]);
     }
 }
 

@@ -44,8 +44,7 @@ void moonraft_view_rewind(moonraft_view *view) {
         view->arena = small;
     }
     view->arena.count = view->mark;
-    for (int i = 0; i < MOONRAFT_TEXTS; i++)
-        if (view->texts[i].start >= view->mark) view->texts[i].count = 0;
+    memset(&view->texts[MOONRAFT_TEXT_CREDENTIAL], 0, sizeof(slice) * (MOONRAFT_TEXTS - MOONRAFT_TEXT_CREDENTIAL));
     memset(view->integers, 0, sizeof view->integers);
     view->op_count = 0;
 }

@@ -91,8 +91,10 @@ package struct RecordField: Sendable {
             "*completed*: microseconds in total"),
     ]
 
-    /// Gives the table to the sandbox, once for each process. Read it before a VM is built or the sandbox is asked for fields.
+    /// Gives this table and that of `req` to the sandbox, once for each process. Read it before a VM is built or the sandbox is
+    /// asked for fields.
     static let declaration: Void = {
+        RequestField.declare()
         for (slot, field) in all.enumerated() {
             let type =
                 switch field.access {

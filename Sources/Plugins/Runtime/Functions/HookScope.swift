@@ -103,14 +103,7 @@ package final class HookScope {
     }
 
     private func show(_ request: PluginRequest) {
-        let name = request.rpc.name
-        moonraft_view_set_text(view, MOONRAFT_TEXT_RPC.int32, name.utf8Start, name.utf8CodeUnitCount)
-        if !request.name.isEmpty { setText(MOONRAFT_TEXT_NAME, request.name) }
-        set(MOONRAFT_INT_WRITE, request.isWrite ? 1 : 0)
-        if request.revision != 0 { set(MOONRAFT_INT_REVISION, request.revision) }
-        if request.ttl != 0 { set(MOONRAFT_INT_TTL, request.ttl) }
-        if request.lease != 0 { set(MOONRAFT_INT_LEASE, request.lease) }
-        if let keys = request.leaseKeys { set(MOONRAFT_INT_LEASE_KEYS, Int64(keys) + 1) }
+        RequestField.show(request, in: view)
         extraBytes =
             request.endsLease ? min(request.ops.count * Self.bytesForEachEndingKey, Self.maxBytesForEndingKeys) : 0
         show(request.ops)

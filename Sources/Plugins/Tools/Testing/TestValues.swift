@@ -17,7 +17,8 @@ enum TestValues {
         "ignore_lease",
         "keys_only", "count_only", "serializable", "target", "result", "number", "skipped", "author", "ttl",
     ]
-    private static let requestFields = ["rpc", "ops", "ttl", "lease", "lease_keys", "revision", "name"]
+    private static let requestFields =
+        ["rpc", "ops", "lease", "lease_keys", "revision"] + RequestField.all.filter { $0.set != nil }.map(\.name)
 
     static func request(_ value: LuaValue, also: [String] = []) throws(HostError) -> PluginRequest {
         _ = try check(value, "the request", requestFields + opFields + also)
@@ -25,8 +26,9 @@ enum TestValues {
             throw HostError("the request needs rpc, the name of a call")
         }
         var request = PluginRequest(rpc: rpc)
-        request.ttl = value["ttl"]?.integer ?? 0
-        request.name = value["name"]?.string ?? ""
+        for field in RequestField.all {
+            if let given = value[field.name] { field.set?(&request, given) }
+        }
         if let ops = value["ops"] {
             guard let items = ops.items else { throw HostError("ops must be an array") }
             for item in items {

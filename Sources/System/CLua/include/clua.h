@@ -253,26 +253,25 @@ void moonraft_vm_extend(moonraft_vm *vm, uint64_t nanoseconds);
 // ---- view: the request or record that a hook reads; filled by Swift, read lazily by scripts ----
 
 enum {
-    MOONRAFT_TEXT_RPC = 0,
-    MOONRAFT_TEXT_USER,
+    MOONRAFT_TEXT_USER = 0,
     MOONRAFT_TEXT_PEER,
     MOONRAFT_TEXT_SOURCE,
-    MOONRAFT_TEXT_NAME,
+    // The texts from here on are not part of the identity.
     MOONRAFT_TEXT_CREDENTIAL,
     MOONRAFT_TEXT_CREDENTIAL_USER,
-    MOONRAFT_TEXTS,
+    // The first slot for the declared fields of `req`.
+    MOONRAFT_TEXT_REQUEST,
+    MOONRAFT_TEXTS = MOONRAFT_TEXT_REQUEST + 6,
 };
 
 enum {
-    MOONRAFT_INT_REVISION = 0,
-    MOONRAFT_INT_TTL,
-    MOONRAFT_INT_LEASE,
-    // The number plus one; 0 if it is not known.
-    MOONRAFT_INT_LEASE_KEYS,
-    MOONRAFT_INT_WRITE,
-    MOONRAFT_INT_PASSWORD,
+    MOONRAFT_INT_PASSWORD = 0,
     MOONRAFT_INT_TOKEN,
-    MOONRAFT_INTS,
+    // The first slot for the declared fields of `req`.
+    MOONRAFT_INT_REQUEST,
+    MOONRAFT_INT_REVISION = MOONRAFT_INT_REQUEST,
+    MOONRAFT_INT_LEASE,
+    MOONRAFT_INTS = MOONRAFT_INT_REQUEST + 10,
 };
 
 enum {
@@ -338,6 +337,12 @@ void moonraft_view_update_op(
 
 // The name of field `index` of the objects of a kind ("req", "op"), or NULL after the last one.
 const char *moonraft_object_field(const char *kind, int32_t index);
+
+// The host declares the fields of `req` (RequestField.swift). Each has a slot among the texts or the integers of the
+// view. The slot of a count holds the number plus one, or 0 for nil.
+enum { MOONRAFT_REQUEST_TEXT, MOONRAFT_REQUEST_INTEGER, MOONRAFT_REQUEST_BOOLEAN, MOONRAFT_REQUEST_COUNT };
+// Declare each slot once, before any VM exists. The name is copied. Returns 0 if there is no such slot.
+int moonraft_declare_request_field(int32_t slot, const char *name, int32_t type, int32_t is_in_records);
 
 // The fields that only `rec` has are declared by the host (RecordField.swift). Each has a slot in the view.
 enum { MOONRAFT_RECORD_FIELDS = 32 };
