@@ -101,7 +101,9 @@ let package = Package(
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
             path: "Sources/Support/Cryptography"),
         .target(name: "MoonraftGoText", dependencies: ["MoonraftBase"], path: "Sources/Support/GoText"),
-        .target(name: "MoonraftLogging", dependencies: ["MoonraftBase", "MoonraftText", logging], path: "Sources/Support/Logging"),
+        .target(
+            name: "MoonraftLogging", dependencies: ["MoonraftBase", "MoonraftText", logging],
+            path: "Sources/Support/Logging"),
         .target(
             name: "MoonraftMetrics",
             dependencies: ["MoonraftBase"],

@@ -19,7 +19,6 @@ MAX_TYPE_FIELDS = 40
 # The types that are still above a limit, with their ceilings for lines and stored fields. Split a type instead of adding it here.
 LARGE_TYPES = {
     "MVCC.MVCCStore": (850, 22),
-    "Node.NodeStatus": (MAX_TYPE_LINES, 73),
     "RPC.RPCServerConfiguration": (MAX_TYPE_LINES, 64),
     "RPC.ServerCall": (820, 43),
     "RPC.ServerConnection": (820, 46),

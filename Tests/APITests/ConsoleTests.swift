@@ -25,12 +25,12 @@ import Testing
             status.leader.store(3, ordering: .relaxed)
             status.commitIndex.store(5, ordering: .relaxed)
             status.appliedIndex.store(4, ordering: .relaxed)
-            status.backendBytes.store(7, ordering: .relaxed)
+            status.backend.fileBytes.store(7, ordering: .relaxed)
             status.backendBytesInUse.store(6, ordering: .relaxed)
-            status.activeAlarms.withLock {
+            status.replicated.activeAlarms.withLock {
                 $0 = [Alarm(member: 8, type: .noSpace), Alarm(member: 9, type: .corrupt)]
             }
-            status.followerLag.withLock { $0 = [FollowerLag(member: 9, entries: 11, since: nil)] }
+            status.statistics.followerLag.withLock { $0 = [FollowerLag(member: 9, entries: 11, since: nil)] }
             let peers = [PeerCounters(id: 8), PeerCounters(id: 9)]
             peers.first?.set(.isActive, 1)
             var options = APIOptions()
@@ -182,7 +182,7 @@ import Testing
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
             let node = still.node
             let call = try InProcessCall(still, .consoleActivity) {
-                node.status.authRevision.store(1, ordering: .releasing)
+                node.status.replicated.authRevision.store(1, ordering: .releasing)
             }
             #expect(call.end() == .invalidToken)
         }

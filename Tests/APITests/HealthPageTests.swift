@@ -21,7 +21,7 @@ import Testing
             #expect(try page("?serializable=true") == health(""))
             still.lead()
             #expect(try page() == health(""))
-            still.node.status.alarms.store(NodeStatus.noSpaceBit | NodeStatus.corruptBit, ordering: .relaxed)
+            still.node.status.replicated.alarms.store(NodeStatus.noSpaceBit | NodeStatus.corruptBit, ordering: .relaxed)
             #expect(try page("?serializable=true") == health("ALARM NOSPACE"))
             #expect(try page("?exclude=CORRUPT") == health("ALARM NOSPACE"))
             #expect(try page("?exclude=NOSPACE") == health("ALARM CORRUPT"))
@@ -39,9 +39,9 @@ import Testing
             let reads = "[+]serializable_read ok\n[+]linearizable_read ok\n"
             #expect(try page("/readyz?verbose") == "200 [+]data_corruption ok\n\(reads)[+]non_learner ok\nok\n")
             // A full member still responds to reads, so it is ready.
-            still.node.status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
+            still.node.status.replicated.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
             #expect(try page("/readyz") == "200 ok\n")
-            still.node.status.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
+            still.node.status.replicated.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
             still.node.status.isLearner.store(true, ordering: .relaxed)
             let corrupt = "[-]data_corruption failed: alarm activated: CORRUPT\n"
             let learner = "[-]non_learner failed: not supported for learner\n"

@@ -111,16 +111,16 @@ import Testing
             still.node.status.appliedIndex.store(100, ordering: .relaxed)
             still.node.status.commitIndex.store(111, ordering: .relaxed)
             #expect(still.isWaiting(try still.open(.put, Encoded.put("k"))))
-            #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
+            #expect(still.node.status.mailbox.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
             still.node.status.commitIndex.store(110, ordering: .relaxed)
-            #expect(eventually { still.node.status.queuedBytes.load(ordering: .relaxed) > 0 })
+            #expect(eventually { still.node.status.mailbox.queuedBytes.load(ordering: .relaxed) > 0 })
         }
     }
 
     @Test func theQuotaCountsWhatIsInUseAndWhatIsNotSavedYet() throws {
         try withStillNode(options: { $0.quotaBytes = 1000 }) { still throws in
             let status = still.node.status
-            status.backendBytes.store(5000, ordering: .relaxed)
+            status.backend.fileBytes.store(5000, ordering: .relaxed)
             status.backendBytesInUse.store(600, ordering: .relaxed)
             status.pendingBytes.add(300, ordering: .relaxed)
             defer { status.pendingBytes.subtract(300, ordering: .relaxed) }
@@ -134,7 +134,7 @@ import Testing
             #expect(try [100, 101].map(verdict) == [.fits, .full])
             try still.onLoop { $0.context.quota.reserve(40) }
             #expect(try [60, 61].map(verdict) == [.fits, .contended])
-            status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
+            status.replicated.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
             #expect(try [0, 1].map(verdict) == [.fits, .full])
         }
     }
@@ -143,7 +143,7 @@ import Testing
         try withStillNode(options: { $0.quotaBytes = 1 }) { still throws in
             let put = Encoded.put("k")
             #expect(still.isWaiting(try still.open(.put, put)))
-            #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
+            #expect(still.node.status.mailbox.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
         }
     }
 

@@ -35,33 +35,58 @@ import Testing
                 expected[name] = Double(value)
                 return UInt64(value)
             }
-            status.leaderChanges.store(next("etcd_server_leader_changes_seen_total"), ordering: .relaxed)
+            status.statistics.counters.withLock {
+                $0.replica.leaderChanges = next("etcd_server_leader_changes_seen_total")
+            }
             status.commitIndex.store(next("etcd_server_proposals_committed_total"), ordering: .relaxed)
             status.appliedIndex.store(next("etcd_server_proposals_applied_total"), ordering: .relaxed)
-            status.pendingProposals.store(next("etcd_server_proposals_pending"), ordering: .relaxed)
-            status.failedProposals.store(next("etcd_server_proposals_failed_total"), ordering: .relaxed)
-            status.lateHeartbeats.store(next("etcd_server_heartbeat_send_failures_total"), ordering: .relaxed)
-            status.slowReadRounds.store(next("etcd_server_slow_read_indexes_total"), ordering: .relaxed)
-            status.failedReadRounds.store(next("etcd_server_read_indexes_failed_total"), ordering: .relaxed)
-            status.slowApplies.store(next("etcd_server_slow_apply_total"), ordering: .relaxed)
+            status.statistics.pendingProposals.store(next("etcd_server_proposals_pending"), ordering: .relaxed)
+            status.statistics.counters.withLock {
+                $0.replica.failedProposals = next("etcd_server_proposals_failed_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.lateHeartbeats = next("etcd_server_heartbeat_send_failures_total")
+            }
+            status.statistics.counters.withLock { $0.replica.slowReads = next("etcd_server_slow_read_indexes_total") }
+            status.statistics.counters.withLock {
+                $0.replica.failedReads = next("etcd_server_read_indexes_failed_total")
+            }
+            status.statistics.slowApplies.store(next("etcd_server_slow_apply_total"), ordering: .relaxed)
             status.walBytesWritten.store(next("etcd_disk_wal_write_bytes_total"), ordering: .relaxed)
-            status.defragmentedBytes.store(next("moonraft_defragmented_bytes"), ordering: .relaxed)
-            status.rangesInTransactions.store(next("etcd_mvcc_range_total"), ordering: .relaxed)
-            status.puts.store(next("etcd_mvcc_put_total"), ordering: .relaxed)
-            status.deletes.store(next("etcd_mvcc_delete_total"), ordering: .relaxed)
-            status.transactions.store(next("etcd_mvcc_txn_total"), ordering: .relaxed)
-            status.bytesPut.store(next("etcd_debugging_mvcc_total_put_size_in_bytes"), ordering: .relaxed)
-            status.compactedRecords.store(next("etcd_debugging_mvcc_db_compaction_keys_total"), ordering: .relaxed)
-            status.backendBytes.store(next("etcd_mvcc_db_total_size_in_bytes"), ordering: .relaxed)
+            status.backend.defragmentedBytes.store(next("moonraft_defragmented_bytes"), ordering: .relaxed)
+            status.statistics.counters.withLock { $0.operations.ranges = next("etcd_mvcc_range_total") }
+            status.statistics.counters.withLock { $0.operations.puts = next("etcd_mvcc_put_total") }
+            status.statistics.counters.withLock { $0.operations.deletes = next("etcd_mvcc_delete_total") }
+            status.statistics.counters.withLock { $0.operations.transactions = next("etcd_mvcc_txn_total") }
+            status.statistics.counters.withLock {
+                $0.operations.putBytes = next("etcd_debugging_mvcc_total_put_size_in_bytes")
+            }
+            status.backend.compactedRecords.store(
+                next("etcd_debugging_mvcc_db_compaction_keys_total"), ordering: .relaxed)
+            status.backend.fileBytes.store(next("etcd_mvcc_db_total_size_in_bytes"), ordering: .relaxed)
             status.backendBytesInUse.store(next("etcd_mvcc_db_total_size_in_use_in_bytes"), ordering: .relaxed)
-            status.leasesGranted.store(next("etcd_debugging_lease_granted_total"), ordering: .relaxed)
-            status.leasesRevoked.store(next("etcd_debugging_lease_revoked_total"), ordering: .relaxed)
-            status.leasesRenewed.store(next("etcd_debugging_lease_renewed_total"), ordering: .relaxed)
-            status.leasesExpired.store(next("etcd_debugging_server_lease_expired_total"), ordering: .relaxed)
-            status.rejectedMessages.store(next("moonraft_peer_messages_refused_total"), ordering: .relaxed)
-            status.droppedMessages.store(next("moonraft_peer_messages_dropped_total"), ordering: .relaxed)
-            status.snapshotsInstalled.store(next("moonraft_snapshots_installed_total"), ordering: .relaxed)
-            status.stallResignations.store(next("moonraft_leader_resignations_total"), ordering: .relaxed)
+            status.statistics.counters.withLock {
+                $0.replica.leasesGranted = next("etcd_debugging_lease_granted_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.leasesRevoked = next("etcd_debugging_lease_revoked_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.leasesRenewed = next("etcd_debugging_lease_renewed_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.leasesExpired = next("etcd_debugging_server_lease_expired_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.rejectedMessages = next("moonraft_peer_messages_refused_total")
+            }
+            status.mailbox.droppedMessages.store(next("moonraft_peer_messages_dropped_total"), ordering: .relaxed)
+            status.statistics.counters.withLock {
+                $0.replica.snapshotsInstalled = next("moonraft_snapshots_installed_total")
+            }
+            status.statistics.counters.withLock {
+                $0.replica.stallResignations = next("moonraft_leader_resignations_total")
+            }
             var options = APIOptions()
             options.quotaBytes = Int64(next("etcd_server_quota_backend_bytes"))
             let dropped = Int(next("moonraft_log_lines_dropped_total"))
@@ -90,18 +115,18 @@ import Testing
             }
             #expect(shown() == "000000000-")
             status.leader.store(0xab, ordering: .relaxed)
-            status.isInstalling.store(true, ordering: .relaxed)
-            status.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
-            status.activeAlarms.withLock { $0 = [Alarm(member: 0xab, type: .corrupt)] }
+            status.statistics.isInstalling.store(true, ordering: .relaxed)
+            status.replicated.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
+            status.replicated.activeAlarms.withLock { $0 = [Alarm(member: 0xab, type: .corrupt)] }
             #expect(shown() == "1001001001")
             status.isLearner.store(true, ordering: .relaxed)
-            status.isInstalling.store(false, ordering: .relaxed)
-            status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
-            status.activeAlarms.withLock { $0 = [Alarm(member: id, type: .noSpace)] }
+            status.statistics.isInstalling.store(false, ordering: .relaxed)
+            status.replicated.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
+            status.replicated.activeAlarms.withLock { $0 = [Alarm(member: id, type: .noSpace)] }
             #expect(shown() == "101001010-")
             still.lead()
             status.isLearner.store(false, ordering: .relaxed)
-            status.isDefragmenting.store(true, ordering: .relaxed)
+            status.backend.isDefragmenting.store(true, ordering: .relaxed)
             #expect(shown() == "110011010-")
             expect(
                 scrape(still),
@@ -193,7 +218,7 @@ import Testing
     @Test func theLagOfAFollowerIsInEntriesAndSeconds() throws {
         try withStillNode { still in
             let since = Instant.now - .seconds(1)
-            still.node.status.followerLag.withLock {
+            still.node.status.statistics.followerLag.withLock {
                 $0 = [FollowerLag(member: 1, entries: 7, since: since), FollowerLag(member: 2, entries: 0, since: nil)]
             }
             let samples = scrape(still)
@@ -216,7 +241,7 @@ import Testing
             still.node.log.writeDurations.observe(.seconds(3))
             still.node.log.syncDurations.observe(.seconds(4))
             still.node.log.commitDurations.observe(.seconds(5))
-            still.node.status.defragmentations.observe(.seconds(6))
+            still.node.status.backend.defragmentations.observe(.seconds(6))
             expect(
                 scrape(still, sharedCounters: sharedCounters),
                 toHave: [

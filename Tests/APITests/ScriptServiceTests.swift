@@ -107,7 +107,7 @@ import Testing
 
     @Test func aFailingScriptMissesAnExpiryUntilAJobRepairsThat() throws {
         try withScripts { served in
-            var timers: TimerTable { served.node.status.timers.withLock { $0 } }
+            var timers: TimerTable { served.node.status.replicated.timers.withLock { $0 } }
             attach("in/a", "poison", to: 1, ttl: 1, served)
             #expect(eventually { timers.missed["test"]?.count == 1 } && value("in/a", served) == nil)
 

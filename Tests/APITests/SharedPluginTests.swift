@@ -45,7 +45,7 @@ import Testing
         new.set.author = "somebody else"
         new.set.message = "why"
         #expect(served.call(.pluginPutPiece, chunk.encoded) == .ok && served.call(.pluginPutSet, new.encoded) == .ok)
-        let stored = served.node.status.plugins.withLock { $0.sortedSets.last }
+        let stored = served.node.status.replicated.plugins.withLock { $0.sortedSets.last }
         #expect(stored?.author == "" && stored?.message == "why", "a client cannot name the author")
         #expect(served.call(.pluginActivate) == .ok)
     }
@@ -65,7 +65,7 @@ import Testing
             for _ in 0..<6 {
                 let isSettled = eventually {
                     guard let list: Moonraftpb_PluginListResponse = try? served.ask(.pluginList) else { return false }
-                    let cluster = served.node.status.plugins.withLock { $0 }
+                    let cluster = served.node.status.replicated.plugins.withLock { $0 }
                     if cluster.changes != changes { shared.follow(cluster) }
                     changes = cluster.changes
                     return !list.hasPending
@@ -134,7 +134,7 @@ import Testing
             #expect(served.grantLease(1) == .ok)
             try push(served, lua: rejecting("too late"))
             #expect(served.node.propose(Command.pluginVote(1, by: served.node.memberID, rejection: ""), waiter: nil))
-            #expect(eventually { served.node.status.plugins.withLock { $0.activation } == 1 })
+            #expect(eventually { served.node.status.replicated.plugins.withLock { $0.activation } == 1 })
             let call = try served.open(
                 isLock ? .lock : .put, isLock ? Encoded.campaign("q", lease: 1) : Encoded.put("k"))
             #expect(served.isWaiting(call))

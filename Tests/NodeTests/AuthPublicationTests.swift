@@ -24,7 +24,7 @@ private final class Witness: ResponseWaiter {
     init(_ node: Node) { self.node = node }
 
     func replicaResponded(_ response: ReplicaResponse) {
-        let active = node.status.authRevision.load(ordering: .acquiring)
+        let active = node.status.replicated.authRevision.load(ordering: .acquiring)
         let auth = node.auth
         seen.withLock { $0 = (auth, active, node.tokens.user(of: Array("token".utf8))) }
         waiter.replicaResponded(response)
@@ -80,7 +80,7 @@ private final class Witness: ResponseWaiter {
 
         node = try open()
         #expect(node.auth == auth && node.appliedAuth.changed(since: 3) == auth)
-        #expect(node.status.authRevision.load(ordering: .relaxed) == 4)
+        #expect(node.status.replicated.authRevision.load(ordering: .relaxed) == 4)
         #expect(node.waitUntilReady(seconds: 10))
         #expect(try apply(Command.authDisable(caller: root()), node).active == 0)
         node.stop()
@@ -121,7 +121,7 @@ private final class Witness: ResponseWaiter {
         try write(metadata, to: file)
         node.snapshotArrived(Message(from: ids[1], to: ids[0], term: 3, body: .snapshot(metadata)), file: file)
         let deadline = Instant.now + .seconds(10)
-        while node.status.authRevision.load(ordering: .acquiring) == 0, Instant.now < deadline {
+        while node.status.replicated.authRevision.load(ordering: .acquiring) == 0, Instant.now < deadline {
             usleep(1_000)
         }
         #expect(node.auth.isEnabled && node.auth.users.keys.sorted() == ["root"])

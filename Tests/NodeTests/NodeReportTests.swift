@@ -27,12 +27,12 @@ import Testing
         let status = NodeStatus()
         status.publish(replica)
         let published: [UInt64] = [
-            status.leaderChanges.load(ordering: .relaxed), status.failedProposals.load(ordering: .relaxed),
-            status.failedReadRounds.load(ordering: .relaxed), status.slowReadRounds.load(ordering: .relaxed),
-            status.lateHeartbeats.load(ordering: .relaxed), status.leasesGranted.load(ordering: .relaxed),
-            status.leasesRevoked.load(ordering: .relaxed), status.leasesExpired.load(ordering: .relaxed),
-            status.leasesRenewed.load(ordering: .relaxed), status.rejectedMessages.load(ordering: .relaxed),
-            status.snapshotsInstalled.load(ordering: .relaxed), status.stallResignations.load(ordering: .relaxed),
+            status.statistics.replica.leaderChanges, status.statistics.replica.failedProposals,
+            status.statistics.replica.failedReads, status.statistics.replica.slowReads,
+            status.statistics.replica.lateHeartbeats, status.statistics.replica.leasesGranted,
+            status.statistics.replica.leasesRevoked, status.statistics.replica.leasesExpired,
+            status.statistics.replica.leasesRenewed, status.statistics.replica.rejectedMessages,
+            status.statistics.replica.snapshotsInstalled, status.statistics.replica.stallResignations,
         ]
         #expect(published == Array(1...12))
         let isPublished = status.isPublished.load(ordering: .relaxed)
@@ -50,10 +50,10 @@ import Testing
 
             let status = observed.node.status
             let counted: [UInt64] = [
-                status.puts.load(ordering: .relaxed), status.bytesPut.load(ordering: .relaxed),
-                status.deletes.load(ordering: .relaxed), status.rangesInTransactions.load(ordering: .relaxed),
-                status.transactions.load(ordering: .relaxed), status.pendingProposals.load(ordering: .relaxed),
-                status.queuedBytes.load(ordering: .relaxed),
+                status.statistics.operations.puts, status.statistics.operations.putBytes,
+                status.statistics.operations.deletes, status.statistics.operations.ranges,
+                status.statistics.operations.transactions, status.statistics.pendingProposals.load(ordering: .relaxed),
+                status.mailbox.queuedBytes.load(ordering: .relaxed),
             ]
             #expect(counted == [5, 20, 2, 3, 1, 0, 0])
             let response = try observed.ask { observed.node.propose(Command.compact(revision: 99), waiter: $0) }
@@ -65,8 +65,8 @@ import Testing
                 status.term.load(ordering: .relaxed), status.leader.load(ordering: .relaxed),
             ]
             #expect(position == [index, index, term, observed.node.memberID.rawValue])
-            #expect(status.applyDurations[.put, succeeded: true].snapshot.counts.reduce(0, +) == 5)
-            #expect(status.applyDurations[.compact, succeeded: false].snapshot.counts.reduce(0, +) == 1)
+            #expect(status.statistics.applyDurations[.put, succeeded: true].snapshot.counts.reduce(0, +) == 5)
+            #expect(status.statistics.applyDurations[.compact, succeeded: false].snapshot.counts.reduce(0, +) == 1)
             let written = status.walBytesWritten.load(ordering: .relaxed)
             #expect(written > 0)
         }
@@ -118,7 +118,7 @@ import Testing
         let full = Alarm(member: 5, type: .noSpace)
         let corrupt = Alarm(member: 6, type: .corrupt)
         func expect(_ alarms: [Alarm], _ node: Node) {
-            let active = node.status.activeAlarms.withLock { $0 }
+            let active = node.status.replicated.activeAlarms.withLock { $0 }
             #expect(active == alarms)
             #expect(node.status.hasNoSpaceAlarm == alarms.contains(full))
             #expect(node.status.hasCorruptAlarm == alarms.contains(corrupt))
@@ -143,7 +143,7 @@ import Testing
             let learner = Member(id: 9, name: "", peerURLs: ["http://m9"], clientURLs: [], isLearner: true)
             try observed.ask { node.changeMembership(.add(learner), $0) }
             #expect(observed.links.members.all.last?.ids == [9, node.memberID])
-            try waitFor { node.status.followerLag.withLock { $0.map(\.member) } == [9] }
+            try waitFor { node.status.statistics.followerLag.withLock { $0.map(\.member) } == [9] }
             try observed.apply(Command.memberURLs(id: 9, ["http://new"]))
             try observed.ask { node.changeMembership(.remove(9), $0) }
 
@@ -181,7 +181,7 @@ import Testing
             if case .slowApply(_, let time) = event { published["apply", default: []].append(time) }
         }
         #expect(reported.count == 3 && reported == published)
-        let applies = observed.node.status.slowApplies.load(ordering: .relaxed)
+        let applies = observed.node.status.statistics.slowApplies.load(ordering: .relaxed)
         #expect(Int(applies) == reported["apply"]?.count)
     }
 
@@ -213,11 +213,11 @@ import Testing
         options.replica.maxPendingBytes = 3 * entry.count
         func fill(_ node: Node) {
             #expect((0..<4).map { _ in node.propose(entry, waiter: nil) } == [true, true, true, false])
-            let queued = node.status.queuedBytes.load(ordering: .relaxed)
+            let queued = node.status.mailbox.queuedBytes.load(ordering: .relaxed)
             #expect(queued == UInt64(3 * entry.count))
         }
         try ObservedNode.run(in: directory, options, beforeStart: fill) { observed in
-            try waitFor { observed.node.status.queuedBytes.load(ordering: .relaxed) == 0 }
+            try waitFor { observed.node.status.mailbox.queuedBytes.load(ordering: .relaxed) == 0 }
         }
     }
 
@@ -229,7 +229,7 @@ import Testing
             let report = PeerMessage.integrity(IntegrityMessage(from: 9, to: node.memberID, body: .diverged))
             let dropped = [3, 3, 5].map { count in
                 node.received(Array(repeating: report, count: count))
-                return node.status.droppedMessages.load(ordering: .relaxed)
+                return node.status.mailbox.droppedMessages.load(ordering: .relaxed)
             }
             #expect(dropped == [0, 2, 7])
         }
@@ -258,22 +258,22 @@ import Testing
             for _ in 0..<10 { try observed.put("k", String(repeating: "v", count: 100_000)) }
             try observed.ask { node.commitToBackend($0) }
             try observed.apply(Command.compact(revision: 11, physical: true))
-            let compacted = node.status.compactedRecords.load(ordering: .relaxed)
+            let compacted = node.status.backend.compactedRecords.load(ordering: .relaxed)
             #expect(compacted == 9)
-            let before = node.status.backendBytes.load(ordering: .relaxed)
-            let used = node.status.measuredBytesInUse.load(ordering: .relaxed)
+            let before = node.status.backend.fileBytes.load(ordering: .relaxed)
+            let used = node.status.backend.measuredBytesInUse.load(ordering: .relaxed)
             #expect(before > 1_000_000 && used < 500_000)
 
             #expect("\(try observed.ask { node.defragment($0) })" == "defragmented(failure: nil)")
-            let after = node.status.backendBytes.load(ordering: .relaxed)
+            let after = node.status.backend.fileBytes.load(ordering: .relaxed)
             let sizes = observed.logEvents.all.compactMap {
                 if case .defragmented(let a, let b, _) = $0 { [a, b] } else { nil }
             }
             #expect(sizes == [[before, after]] && after < 500_000)
-            let isDefragmenting = node.status.isDefragmenting.load(ordering: .relaxed)
-            let copied = node.status.defragmentedBytes.load(ordering: .relaxed)
+            let isDefragmenting = node.status.backend.isDefragmenting.load(ordering: .relaxed)
+            let copied = node.status.backend.defragmentedBytes.load(ordering: .relaxed)
             #expect(!isDefragmenting && (100_000..<101_000).contains(copied))
-            #expect(node.status.defragmentations.snapshot.counts.reduce(0, +) == 1)
+            #expect(node.status.backend.defragmentations.snapshot.counts.reduce(0, +) == 1)
         }
     }
 }

@@ -215,7 +215,7 @@ import Testing
             #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: responses))
             #expect(observed.node.confirmRead(responses))
             try observed.ask { observed.node.members($0) }
-            let pending = observed.node.status.pendingProposals.load(ordering: .relaxed)
+            let pending = observed.node.status.statistics.pendingProposals.load(ordering: .relaxed)
             #expect(pending == 2 && responses.all.isEmpty)
             #expect(!observed.node.waitUntilPublished(seconds: 600, unless: { true }))
         }

@@ -1,5 +1,7 @@
 /// Counters since the start, for metrics.
 package struct ReplicaStatistics: Sendable {
+    package static let zero = ReplicaStatistics()
+
     package var leaderChanges: UInt64 = 0
     package var failedProposals: UInt64 = 0
     /// Bytes of all commands that requests have proposed.

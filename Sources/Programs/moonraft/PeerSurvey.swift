@@ -52,7 +52,7 @@ final class PeerSurvey {
         let wanted = settings.cluster.wantedMembers
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
         // The other side stops dialling this member once it has removed it.
-        let rivals = node.status.serving == .otherHistory ? node.status.rivalURLs.withLock { $0 } : []
+        let rivals = node.status.serving == .otherHistory ? node.status.availability.rivalURLs.withLock { $0 } : []
         // A spare, or an address in a list of initial members that nobody maintains, may belong to an unrelated cluster.
         let trusted = wanted == nil ? rivals : named + rivals
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []

@@ -51,7 +51,8 @@ final class APILoop {
         expiries = context.loop.index == 0 && gate != nil ? ExpiryService(path) : nil
         context.loop.availability = { [status = context.status] in
             ServerLoop.Availability(
-                isAvailable: status.serving.level != .nothing, outages: status.outages.load(ordering: .relaxed))
+                isAvailable: status.serving.level != .nothing,
+                outages: status.availability.outages.load(ordering: .relaxed))
         }
         if context.loop.index == 0 {
             eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) {

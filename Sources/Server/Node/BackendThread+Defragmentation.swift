@@ -48,17 +48,17 @@ extension BackendThread {
                     of: backend, checksums: checksums, mayBeginCompression: mayBeginCompression)
                 rebuildNotes.withLock { $0 = RebuildState() }
                 let start = Instant.now
-                status.defragmentedBytes.store(0, ordering: .relaxed)
-                status.isDefragmenting.store(true, ordering: .relaxed)
+                status.backend.defragmentedBytes.store(0, ordering: .relaxed)
+                status.backend.isDefragmenting.store(true, ordering: .relaxed)
                 let thread = OwnedThread(name: "defragment", nice: OwnedThread.bulkNice) { [self] in
                     let failure = copyRecords(rebuild, directory)
                     performWithoutLimit { [self] _ in
                         let outcome = finish(rebuild, failure)
-                        status.isDefragmenting.store(false, ordering: .relaxed)
+                        status.backend.isDefragmenting.store(false, ordering: .relaxed)
                         if outcome == .done {
                             let took = Instant.now - start
-                            status.defragmentations.observe(took)
-                            let after = status.backendBytes.load(ordering: .relaxed)
+                            status.backend.defragmentations.observe(took)
+                            let after = status.backend.fileBytes.load(ordering: .relaxed)
                             report(.defragmented(from: before.allocatedBytes, to: after, took: took))
                             if converts { report(.databaseConverted(hasChecksums: checksums)) }
                         }
@@ -101,7 +101,7 @@ extension BackendThread {
                 }
                 try DiskSpace.check(directory, for: 0)
                 let bytes = try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes)
-                status.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
+                status.backend.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
                 if bytes < Self.rebuildStepBytes { return nil }
                 status.background.giveWay(after: start)
             }

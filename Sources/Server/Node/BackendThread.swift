@@ -142,11 +142,11 @@ final class BackendThread: Sendable {
             return onDamage(.failedCommit("\(error)"))
         }
         noteDeletions(pending.deletedRevisions)
-        status.compactedRecords.add(UInt64(pending.deletedRevisions.count), ordering: .relaxed)
+        status.backend.compactedRecords.add(UInt64(pending.deletedRevisions.count), ordering: .relaxed)
         let elapsed = Instant.now - start
         commitDurations.observe(elapsed)
         if !pending.deletedRevisions.isEmpty { status.maintenance.compactionCommit.observe(elapsed) }
-        status.committedRecordBytes.wrappingAdd(pending.records?.recordBytes ?? 0, ordering: .relaxed)
+        status.backend.committedRecordBytes.wrappingAdd(pending.records?.recordBytes ?? 0, ordering: .relaxed)
         if elapsed > slowTime { onSlow(elapsed) }
         publishSizes()
         onCommitted(pending)
@@ -163,10 +163,10 @@ final class BackendThread: Sendable {
     }
 
     func publishSizes() {
-        status.hasChecksums.store(backend.hasChecksums, ordering: .relaxed)
+        status.backend.hasChecksums.store(backend.hasChecksums, ordering: .relaxed)
         guard let sizes = try? backend.sizes() else { return }
-        status.backendBytes.store(sizes.allocatedBytes, ordering: .relaxed)
-        status.measuredBytesInUse.store(sizes.inUseBytes, ordering: .relaxed)
+        status.backend.fileBytes.store(sizes.allocatedBytes, ordering: .relaxed)
+        status.backend.measuredBytesInUse.store(sizes.inUseBytes, ordering: .relaxed)
     }
 }
 

@@ -73,7 +73,7 @@ final class IndexCheckpoints: Sendable {
         var fileNumber = backend.fileNumber
         while true {
             try pause()
-            if !isVerified, status.scrubs.load(ordering: .relaxed) > 0 {
+            if !isVerified, status.scrub.completedPasses.load(ordering: .relaxed) > 0 {
                 isVerified = true
                 index.noteVerified()
             }
@@ -86,7 +86,7 @@ final class IndexCheckpoints: Sendable {
             else {
                 continue
             }
-            let bytes = status.committedRecordBytes.load(ordering: .relaxed)
+            let bytes = status.backend.committedRecordBytes.load(ordering: .relaxed)
             let fits = index.coverage.withLock { $0 }?.fits(file: index.file, meta) == true
             // During a compaction the index lacks records that still have to be deleted.
             guard meta.finishedCompactRevision == store.compactRevision,

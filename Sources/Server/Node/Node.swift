@@ -89,9 +89,9 @@ package final class Node: Sendable {
         do {
             let opened = try OpenedData(options: options, fatal: fatal)
             let status = NodeStatus()
-            status.publish(opened.machine.auth)
-            status.plugins.withLock { $0 = opened.machine.plugins }
-            status.timers.withLock { $0 = opened.machine.timers }
+            status.replicated.publish(opened.machine.auth)
+            status.replicated.plugins.withLock { $0 = opened.machine.plugins }
+            status.replicated.timers.withLock { $0 = opened.machine.timers }
             tokens = SessionTokens(lifetime: options.tokenLifetime)
             logins = PluginLogins(lifetime: options.tokenLifetime)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
@@ -109,8 +109,9 @@ package final class Node: Sendable {
             peerInfo = opened.recovered.replica.peerInfo
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
+            status.statistics.publish(opened.recovered.replica)
             status.publishIntegrity(opened.recovered.replica)
-            status.publishServing(opened.recovered.replica)
+            status.availability.publish(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskTime
@@ -263,7 +264,7 @@ package final class Node: Sendable {
     package func received(_ messages: [PeerMessage], _ scheduler: (any TurnScheduler)? = nil) {
         let taken = turns.offer(messages, scheduler)
         if taken < messages.count {
-            status.droppedMessages.add(UInt64(messages.count - taken), ordering: .relaxed)
+            status.mailbox.droppedMessages.add(UInt64(messages.count - taken), ordering: .relaxed)
         }
     }
 
@@ -330,13 +331,13 @@ package final class Node: Sendable {
     ) -> Bool {
         // Count the bytes before queueing them: the replica subtracts them as soon as it takes the entry.
         let size = UInt64(entry.count)
-        let queued = status.queuedBytes.wrappingAdd(size, ordering: .relaxed).newValue
+        let queued = status.mailbox.queuedBytes.wrappingAdd(size, ordering: .relaxed).newValue
         if queued <= UInt64(options.replica.maxPendingBytes),
             turns.offer(.propose(Proposal(entry: entry, waiter: waiter)), scheduler)
         {
             return true
         }
-        status.queuedBytes.subtract(size, ordering: .relaxed)
+        status.mailbox.queuedBytes.subtract(size, ordering: .relaxed)
         return false
     }
 
@@ -380,7 +381,7 @@ package final class Node: Sendable {
         mailbox.offer(.dryRun(entry, waiter))
     }
 
-    /// Users and roles. `status.authRevision` shows without a lock whether they have changed.
+    /// Users and roles. `status.replicated.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 
     package func leases(for user: AuthName?, _ waiter: any ResponseWaiter) -> Bool {

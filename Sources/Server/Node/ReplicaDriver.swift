@@ -108,7 +108,7 @@ final class ReplicaDriver {
             // The committed bytes are no longer pending, and the next input may be a write that needs space.
             if case .backendCommitted = input { updateStorageBytes() }
         }
-        parts.status.queuedBytes.subtract(
+        parts.status.mailbox.queuedBytes.subtract(
             replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
         inputs.removeAll(keepingCapacity: true)
         return now
@@ -135,7 +135,7 @@ final class ReplicaDriver {
             let effects = replica.takeEffects(now: now)
             if let last = effects.applied.last {
                 let took = Instant.now - start
-                status.applyDurations.observe(effects.applied, took: took)
+                status.statistics.applyDurations.observe(effects.applied, took: took)
                 if took > parts.slowApplyTime { slowApply(effects.applied.count, last.index, took) }
             }
             perform(effects, now)
@@ -146,11 +146,11 @@ final class ReplicaDriver {
     /// The quota uses the backend's current size. That size never decides how an entry changes the replicated state.
     private func updateStorageBytes() {
         if replica.isCommitting { return }
-        replica.machine.storageBytes = Int64(clamping: parts.status.measuredBytesInUse.load(ordering: .relaxed))
+        replica.machine.storageBytes = Int64(clamping: parts.status.backend.measuredBytesInUse.load(ordering: .relaxed))
     }
 
     private func slowApply(_ entries: Int, _ index: LogIndex, _ took: Duration) {
-        parts.status.slowApplies.add(1, ordering: .relaxed)
+        parts.status.statistics.slowApplies.add(1, ordering: .relaxed)
         parts.report(
             .slowApply(entries: entries, through: index, took: took, limit: parts.slowApplyTime))
         events.append(.slowApply(entries: entries, took: took))
@@ -160,7 +160,7 @@ final class ReplicaDriver {
         if let reason = effects.fatal { parts.fatal(reason) }
         for effect in effects.handshakes { perform(effect) }
         for warning in effects.warnings { parts.report(.note(.warning, warning)) }
-        if effects.isAdviceChanged { parts.status.advice.withLock { $0 = replica.advice } }
+        if effects.isAdviceChanged { parts.status.availability.advice.withLock { $0 = replica.advice } }
         for event in effects.logEvents { report(event) }
         if effects.softState != nil || effects.peers != nil { heartbeats.forget() }
         if !effects.messages.isEmpty {
@@ -196,7 +196,7 @@ final class ReplicaDriver {
         if let pace = effects.snapshotPace { parts.peers.paceSnapshots(pace) }
         if !effects.snapshots.isEmpty { sendSnapshots(effects.snapshots) }
         if let metadata = effects.install { install(metadata) }
-        if let lag = effects.followerLag { parts.status.followerLag.withLock { $0 = lag } }
+        if let lag = effects.followerLag { parts.status.statistics.followerLag.withLock { $0 = lag } }
         if let release = effects.release { parts.log.release(release) }
         if effects.makeRoomForRepair { makeRoomForRepair() }
         if let request = effects.hashHistory { parts.hashes.hash(request) }
@@ -278,13 +278,13 @@ final class ReplicaDriver {
     }
 
     private func makeRoomForRepair() {
-        let liveBytes = replica.machine.appliedIndex > 0 ? parts.status.backendBytes.load(ordering: .relaxed) : nil
+        let liveBytes = replica.machine.appliedIndex > 0 ? parts.status.backend.fileBytes.load(ordering: .relaxed) : nil
         parts.backend.performWithoutLimit { [files = parts.damagedDatabases] _ in files.makeRoom(liveBytes: liveBytes) }
     }
 
     private func install(_ metadata: SnapshotMetadata) {
         let turns = parts.turns
-        parts.status.isInstalling.store(true, ordering: .relaxed)
+        parts.status.statistics.isInstalling.store(true, ordering: .relaxed)
         parts.backend.install(
             file: parts.files.path(index: metadata.index, term: metadata.term),
             // An empty database has taken the place of one that was set aside at the start.
@@ -294,7 +294,7 @@ final class ReplicaDriver {
     }
 
     private func restored(_ revision: Int64) {
-        parts.status.isInstalling.store(false, ordering: .relaxed)
+        parts.status.statistics.isInstalling.store(false, ordering: .relaxed)
         events.append(.restored(revision: revision))
         publishAlarms()
         // The snapshot may include changes that ended sessions.
@@ -323,7 +323,7 @@ final class ReplicaDriver {
         case .compactionStarted(let revision, _):
             events.append(.compaction(revision: revision))
         case .leaseGranted(let id, let seconds):
-            parts.status.leaseTTLs.observe(.seconds(seconds))
+            parts.status.statistics.leaseTTLs.observe(.seconds(seconds))
             events.append(
                 .lease(LeaseEvent(kind: .granted, id: id, timeToLiveSeconds: seconds)))
         case .leaseRevoked(let id, let expired, _):
@@ -366,8 +366,8 @@ final class ReplicaDriver {
     /// after sessions have ended: an event loop that sees the new revision looks its tokens up again.
     private func publishAuth() {
         // Imported users must stay hidden, also if the import has begun in this very turn.
-        if replica.machine.store.isSealed { parts.status.publishServing(replica) }
-        parts.status.publish(replica.machine.auth)
+        if replica.machine.store.isSealed { parts.status.availability.publish(replica) }
+        parts.status.replicated.publish(replica.machine.auth)
         isAuthOutdated = false
     }
 
@@ -375,15 +375,15 @@ final class ReplicaDriver {
     private func publishPlugins() {
         let plugins = replica.machine.plugins
         parts.pluginsChanged(plugins)
-        parts.status.plugins.withLock { $0 = plugins }
+        parts.status.replicated.plugins.withLock { $0 = plugins }
         arePluginsOutdated = false
     }
 
-    private func publishTimers() { parts.status.timers.withLock { $0 = replica.machine.timers } }
+    private func publishTimers() { parts.status.replicated.timers.withLock { $0 = replica.machine.timers } }
 
     private func publishTimes() {
         publishedTimes = replica.machine.times.newestRow
-        parts.status.times.withLock { $0 = replica.machine.times }
+        parts.status.replicated.times.withLock { $0 = replica.machine.times }
     }
 
     private func publishAlarms() {
@@ -395,9 +395,9 @@ final class ReplicaDriver {
             case .otherHistory: break
             }
         }
-        parts.status.alarms.store(bits, ordering: .relaxed)
+        parts.status.replicated.alarms.store(bits, ordering: .relaxed)
         let active = Alarm.onTheWire(replica.machine.alarms)
-        parts.status.activeAlarms.withLock { $0 = active }
+        parts.status.replicated.activeAlarms.withLock { $0 = active }
     }
 
     // MARK: Outputs

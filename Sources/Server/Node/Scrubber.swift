@@ -107,12 +107,12 @@ final class Scrubber: Sendable {
                 return
             }
             let bytes = scrub.byteCount &- min(before, scrub.byteCount)
-            status.scrubbedBytes.wrappingAdd(bytes, ordering: .relaxed)
+            status.scrub.verifiedBytes.wrappingAdd(bytes, ordering: .relaxed)
             let pause = isHurried || scrub.isFinished ? .zero : time(for: bytes)
             if pause == .zero { status.background.giveWay(after: start) }
             guard wait(until: start + pause, &schedule) else { return }
         }
-        status.scrubs.wrappingAdd(1, ordering: .relaxed)
+        status.scrub.completedPasses.wrappingAdd(1, ordering: .relaxed)
         guard isIntact else { return }
         replica.post(.scrubbed)
         if let onSuccess { replica.post(onSuccess) }
@@ -122,7 +122,7 @@ final class Scrubber: Sendable {
     private func time(for bytes: UInt64) -> Duration {
         let slow = Duration.seconds(Double(bytes) / Double(Self.bytesPerSecond))
         guard let interval else { return slow }
-        let share = Double(bytes) / Double(max(1, backend.status.backendBytes.load(ordering: .relaxed)))
+        let share = Double(bytes) / Double(max(1, backend.status.backend.fileBytes.load(ordering: .relaxed)))
         return min(slow, interval * min(share, 1) / 2)
     }
 
@@ -167,7 +167,7 @@ final class Scrubber: Sendable {
         guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.conversion = nil }
         let now = Instant.now
         guard now >= schedule.conversion?.next ?? .distantPast,
-            !backend.status.isDefragmenting.load(ordering: .relaxed),
+            !backend.status.backend.isDefragmenting.load(ordering: .relaxed),
             !backend.status.isDamaged.load(ordering: .relaxed), replica.offer(.defragment(ConversionWaiter()))
         else { return }
         var waits = schedule.conversion?.waits ?? Self.conversionWaits

@@ -120,7 +120,7 @@ package final class NodeAudit: Sendable {
 
     /// The number and the packages of a cluster plugin set.
     package func details(ofSet number: UInt64) -> AuditRecord.Details {
-        Self.details(ofSet: number, in: node.status.plugins.withLock { $0 })
+        Self.details(ofSet: number, in: node.status.replicated.plugins.withLock { $0 })
     }
 
     private static func details(ofSet number: UInt64, in cluster: PluginState) -> AuditRecord.Details {

@@ -247,7 +247,7 @@ package final class PolicyEngine: Sendable {
             encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
             return (try? encoder.encode(value)).map { ",\"\(name)\":" + String(decoding: $0, as: UTF8.self) } ?? ""
         }
-        let table = node.status.timers.withLock { $0 }
+        let table = node.status.replicated.timers.withLock { $0 }
         let scripts = ScriptStatus.all(of: plugin, table, node.store)
         return field("status", HookStatus(plugin, table)) + (scripts.isEmpty ? "" : field("scripts", scripts))
     }
@@ -294,7 +294,7 @@ package final class PolicyEngine: Sendable {
         PolicyMetrics.write(
             holder.current, statistics, required: required.load(ordering: .relaxed),
             evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed),
-            timers: node.status.timers.withLock { $0 }, to: &out)
+            timers: node.status.replicated.timers.withLock { $0 }, to: &out)
     }
 }
 

@@ -57,7 +57,7 @@ package final class SharedPlugins: Sendable {
         self.logger = logger
         self.runTests = runTests
         self.changed = changed
-        state = Mutex(State(cluster: node.status.plugins.withLock { $0 }))
+        state = Mutex(State(cluster: node.status.replicated.plugins.withLock { $0 }))
     }
 
     /// Loads the set that was active when this member stopped, then follows the cluster.

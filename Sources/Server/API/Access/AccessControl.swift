@@ -51,7 +51,7 @@ final class AccessControl {
     }
 
     /// Whether requests need a user.
-    var isAuthEnabled: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
+    var isAuthEnabled: Bool { node.status.replicated.authRevision.load(ordering: .acquiring) != 0 }
 
     /// Whether a request of this method must be authorized by users and roles now.
     func needsUser(_ method: Method) -> Bool {
@@ -152,7 +152,7 @@ final class AccessControl {
     }
 
     private func refresh() {
-        let newest = node.status.authRevision.load(ordering: .acquiring)
+        let newest = node.status.replicated.authRevision.load(ordering: .acquiring)
         if newest == revision { return }
         auth = node.auth
         revision = auth.activeRevision

@@ -78,7 +78,7 @@ final class ForcedDelete {
 
     private func deleteAlone(then done: @escaping (RPCStatus?) -> Void) {
         let command = Command.encode(kind: kind, origin: .core, body: message)
-        let activation = path.context.status.plugins.withLock { $0.activation }
+        let activation = path.context.status.replicated.plugins.withLock { $0.activation }
         path.propose(Command.missing(command, by: followers, under: activation), then: done)
     }
 

@@ -118,10 +118,10 @@ final class DiagnosisService {
     /// Members whose disks hang still confirm reads.
     private func isLogStuck(_ body: @escaping (Bool) -> Void) {
         let status = context.status
-        guard status.pendingProposals.load(ordering: .relaxed) > 0 else { return body(false) }
+        guard status.statistics.pendingProposals.load(ordering: .relaxed) > 0 else { return body(false) }
         let applied = status.appliedIndex.load(ordering: .relaxed)
         context.loop.eventLoop.assumeIsolated().scheduleTask(in: context.options.leaderWait) { [loop = context.loop] in
-            let isWaiting = status.pendingProposals.load(ordering: .relaxed) > 0
+            let isWaiting = status.statistics.pendingProposals.load(ordering: .relaxed) > 0
             loop.batch { body(isWaiting && status.appliedIndex.load(ordering: .relaxed) == applied) }
         }
     }

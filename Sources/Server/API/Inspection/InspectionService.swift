@@ -71,7 +71,7 @@ final class InspectionService {
             var response = Moonraftpb_HistoryResponse()
             response.header = context.generatedHeader()
             response.compactRevision = max(0, store.compactRevision)
-            let times = context.status.times.withLock { $0 }
+            let times = context.status.replicated.times.withLock { $0 }
             if wanted.time > 0 {
                 if let (revision, second) = times.revision(at: wanted.time, current: response.header.revision) {
                     response.point.revision = revision
@@ -142,7 +142,7 @@ final class InspectionService {
         var response = tree
         response.header = context.generatedHeader()
         response.compactRevision = max(0, context.node.store.compactRevision)
-        response.dbSize = Int64(clamping: context.status.backendBytes.load(ordering: .relaxed))
+        response.dbSize = Int64(clamping: context.status.backend.fileBytes.load(ordering: .relaxed))
         response.dbSizeInUse = Int64(clamping: context.status.backendBytesInUse.load(ordering: .relaxed))
         response.dbSizeQuota = context.options.quotaBytes ?? 0
         return response

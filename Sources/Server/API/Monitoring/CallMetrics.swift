@@ -16,7 +16,7 @@ enum CallMetrics {
         clients(loops, &out)
         requests(durations, &out)
         if options.servesCallDurations { calls(durations, &out) }
-        applies(node.status.applyDurations, &out)
+        applies(node.status.statistics.applyDurations, &out)
     }
 
     private static func requests(_ durations: CallDurations, _ out: inout Exposition) {

@@ -60,19 +60,19 @@ struct ConsoleStatistics {
         statistics.leader = status.leader.load(ordering: .relaxed)
         statistics.commitIndex = status.commitIndex.load(ordering: .relaxed)
         statistics.appliedIndex = status.appliedIndex.load(ordering: .relaxed)
-        statistics.dbSize = Int64(clamping: status.backendBytes.load(ordering: .relaxed))
+        statistics.dbSize = Int64(clamping: status.backend.fileBytes.load(ordering: .relaxed))
         statistics.dbSizeInUse = Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
         statistics.dbSizeQuota = options.quotaBytes ?? 0
         statistics.keys = Int64(clamping: node.store.statistics.keys)
         statistics.compactRevision = node.store.compactRevision
-        statistics.alarms = status.activeAlarms.withLock { $0 }.map { alarm in
+        statistics.alarms = status.replicated.activeAlarms.withLock { $0 }.map { alarm in
             var row = Etcdserverpb_AlarmMember()
             row.memberID = alarm.member.rawValue
             row.alarm = alarm.type == .noSpace ? .nospace : .corrupt
             return row
         }
         if let backups = options.backupState?() { statistics.backups = backups }
-        let lags = status.followerLag.withLock { $0 }
+        let lags = status.statistics.followerLag.withLock { $0 }
         statistics.peers = peers().map { peer in
             var row = Moonraftpb_ConsolePeer()
             row.id = peer.id.rawValue

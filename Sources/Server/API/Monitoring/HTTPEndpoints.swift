@@ -146,7 +146,7 @@ final class HTTPEndpoints {
     private func confirmRead(_ body: @escaping (String?) -> Void) {
         if let obstacle { return body(obstacle) }
         // A member that has lost its quorum says so at once, and names the way out.
-        if let advice = context.status.advice.withLock({ $0 }), !context.status.hasLeader {
+        if let advice = context.status.availability.advice.withLock({ $0 }), !context.status.hasLeader {
             return body("\(RPCStatus.noLeader.message); \(advice)")
         }
         if context.isReadable(serializable: false) { return body(nil) }
@@ -157,7 +157,7 @@ final class HTTPEndpoints {
     private var obstacle: String? {
         let serving = context.status.serving
         guard !serving.isReady, let status = RPCStatus(serving) else { return nil }
-        return context.status.advice.withLock { $0 }.map { "\(status.message); \($0)" } ?? status.message
+        return context.status.availability.advice.withLock { $0 }.map { "\(status.message); \($0)" } ?? status.message
     }
 
     private func respondToHealthCheck(_ responder: HTTPResponder, reason: String) {

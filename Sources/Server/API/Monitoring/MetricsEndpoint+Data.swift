@@ -22,15 +22,15 @@ extension MetricsEndpoint {
             "The latency distributions of commit called by backend.", node.log.commitDurations)
         out.histogram(
             "etcd_disk_backend_defrag_duration_seconds",
-            "The latency distribution of backend defragmentation.", node.status.defragmentations)
+            "The latency distribution of backend defragmentation.", node.status.backend.defragmentations)
         out.single(
             "etcd_disk_defrag_inflight", .gauge,
             "Whether or not defrag is active on the member. 1 means active, 0 means not.",
-            node.status.isDefragmenting.load(ordering: .relaxed) ? 1 : 0)
+            node.status.backend.isDefragmenting.load(ordering: .relaxed) ? 1 : 0)
         out.single(
             "moonraft_defragmented_bytes", .gauge,
             "Bytes of records that the defragmentation has copied, or the last one if none is active.",
-            Double(node.status.defragmentedBytes.load(ordering: .relaxed)))
+            Double(node.status.backend.defragmentedBytes.load(ordering: .relaxed)))
     }
 
     static func store(
@@ -39,20 +39,20 @@ extension MetricsEndpoint {
         let store = node.store
         let statistics = store.statistics
         // Successful Range calls, and ranges inside transactions.
-        let ranges = handled(.range, .ok, loops) &+ node.status.rangesInTransactions.load(ordering: .relaxed)
+        let ranges = handled(.range, .ok, loops) &+ node.status.statistics.operations.ranges
         let rows: [(String, String, UInt64)] = [
             ("etcd_mvcc_range_total", "Total number of ranges seen by this member.", ranges),
             (
                 "etcd_mvcc_put_total", "Total number of puts seen by this member.",
-                node.status.puts.load(ordering: .relaxed)
+                node.status.statistics.operations.puts
             ),
             (
                 "etcd_mvcc_delete_total", "Total number of deletes seen by this member.",
-                node.status.deletes.load(ordering: .relaxed)
+                node.status.statistics.operations.deletes
             ),
             (
                 "etcd_mvcc_txn_total", "Total number of txns seen by this member.",
-                node.status.transactions.load(ordering: .relaxed)
+                node.status.statistics.operations.transactions
             ),
         ]
         for (name, help, value) in rows { out.single(name, .counter, help, Double(value)) }
@@ -80,11 +80,11 @@ extension MetricsEndpoint {
         out.single(
             "etcd_debugging_mvcc_total_put_size_in_bytes", .gauge,
             "The total size of put kv pairs seen by this member.",
-            Double(node.status.bytesPut.load(ordering: .relaxed)))
+            Double(node.status.statistics.operations.putBytes))
         out.single(
             "etcd_debugging_mvcc_db_compaction_keys_total", .counter,
             "Total number of db keys compacted.",
-            Double(node.status.compactedRecords.load(ordering: .relaxed)))
+            Double(node.status.backend.compactedRecords.load(ordering: .relaxed)))
         out.single(
             "moonraft_slow_requests_total", .counter,
             "Unary requests that were slow enough to be logged.",
@@ -92,7 +92,7 @@ extension MetricsEndpoint {
         out.single(
             "etcd_mvcc_db_total_size_in_bytes", .gauge,
             "Total size of the underlying database physically allocated in bytes.",
-            Double(node.status.backendBytes.load(ordering: .relaxed)))
+            Double(node.status.backend.fileBytes.load(ordering: .relaxed)))
         out.single(
             "etcd_mvcc_db_total_size_in_use_in_bytes", .gauge,
             "Total size of the underlying database logically in use in bytes.",
@@ -118,25 +118,26 @@ extension MetricsEndpoint {
         let rows: [(String, String, UInt64)] = [
             (
                 "etcd_debugging_lease_granted_total", "The total number of granted leases.",
-                status.leasesGranted.load(ordering: .relaxed)
+                status.statistics.replica.leasesGranted
             ),
             (
                 "etcd_debugging_lease_revoked_total", "The total number of revoked leases.",
-                status.leasesRevoked.load(ordering: .relaxed)
+                status.statistics.replica.leasesRevoked
             ),
             (
                 "etcd_debugging_lease_renewed_total",
                 "The number of renewed leases seen by the leader.",
-                status.leasesRenewed.load(ordering: .relaxed)
+                status.statistics.replica.leasesRenewed
             ),
             (
                 "etcd_debugging_server_lease_expired_total",
                 "The total number of expired leases.",
-                status.leasesExpired.load(ordering: .relaxed)
+                status.statistics.replica.leasesExpired
             ),
         ]
         for (name, help, value) in rows { out.single(name, .counter, help, Double(value)) }
-        out.histogram("etcd_debugging_lease_ttl_total", "The TTLs of granted leases, in seconds.", status.leaseTTLs)
+        out.histogram(
+            "etcd_debugging_lease_ttl_total", "The TTLs of granted leases, in seconds.", status.statistics.leaseTTLs)
     }
 
     static func compactions(_ durations: MaintenanceDurations, _ out: inout Exposition) {

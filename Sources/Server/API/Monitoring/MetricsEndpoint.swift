@@ -114,33 +114,33 @@ enum MetricsEndpoint {
             status.featureLevel < .newest ? 1 : 0)
         out.single(
             "moonraft_database_checksums", .gauge, "Whether the records in the database have checksums.",
-            status.hasChecksums.load(ordering: .relaxed) ? 1 : 0)
+            status.backend.hasChecksums.load(ordering: .relaxed) ? 1 : 0)
         out.single(
             "moonraft_database_damaged", .gauge, "Whether the database is damaged and has not been repaired yet.",
             status.isDamaged.load(ordering: .relaxed) ? 1 : 0)
         out.single(
             "moonraft_database_damage_found_total", .counter, "How often this member has found damage in its database.",
-            Double(status.damageFindings.load(ordering: .relaxed)))
+            Double(status.statistics.replica.damageFindings))
         out.single(
             "moonraft_database_repairs_total", .counter, "Damaged databases that a good copy has replaced.",
-            Double(status.repairs.load(ordering: .relaxed)))
+            Double(status.statistics.replica.repairs))
         out.single(
             "moonraft_database_scrubs_total", .counter, "Complete verifications of the database in the background.",
-            Double(status.scrubs.load(ordering: .relaxed)))
+            Double(status.scrub.completedPasses.load(ordering: .relaxed)))
         out.single(
             "moonraft_database_scrubbed_bytes_total", .counter,
             "Bytes of records that were verified in the background.",
-            Double(status.scrubbedBytes.load(ordering: .relaxed)))
+            Double(status.scrub.verifiedBytes.load(ordering: .relaxed)))
         out.single(
             "moonraft_background_pause_seconds_total", .counter,
             "Time for which backups, defragmentations, scrubs, hashes and long reads have paused, because writes were slow.",
             status.background.pausedTime.inSeconds)
         out.single(
             "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",
-            Double(status.hashComparisons.load(ordering: .relaxed)))
+            Double(status.statistics.replica.hashComparisons))
         out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")
         for type in [AlarmType.noSpace, .corrupt] {
-            let isActive = status.activeAlarms.withLock { $0.contains { $0.type == type } }
+            let isActive = status.replicated.activeAlarms.withLock { $0.contains { $0.type == type } }
             out.sample("moonraft_alarms", labels: [("type", type.wireName)], isActive ? 1 : 0)
         }
         out.family("moonraft_serving", .gauge, "1 for the state of this member: it serves clients, or why it does not.")
@@ -154,7 +154,7 @@ enum MetricsEndpoint {
         out.single(
             "etcd_server_leader_changes_seen_total", .counter,
             "The number of leader changes seen.",
-            Double(status.leaderChanges.load(ordering: .relaxed)))
+            Double(status.statistics.replica.leaderChanges))
         // As in etcd, these are gauges despite their names. Dashboards depend on the type.
         out.single(
             "etcd_server_proposals_committed_total", .gauge,
@@ -167,31 +167,31 @@ enum MetricsEndpoint {
         out.single(
             "etcd_server_proposals_pending", .gauge,
             "The current number of pending proposals to commit.",
-            Double(status.pendingProposals.load(ordering: .relaxed)))
+            Double(status.statistics.pendingProposals.load(ordering: .relaxed)))
         out.single(
             "etcd_server_proposals_failed_total", .counter,
             "The total number of failed proposals seen.",
-            Double(status.failedProposals.load(ordering: .relaxed)))
+            Double(status.statistics.replica.failedProposals))
         out.single(
             "etcd_server_heartbeat_send_failures_total", .counter,
             "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
-            Double(status.lateHeartbeats.load(ordering: .relaxed)))
+            Double(status.statistics.replica.lateHeartbeats))
         out.single(
             "etcd_server_slow_read_indexes_total", .counter,
             "The total number of pending read indexes not in sync with leader's or timed out "
-                + "read index requests.", Double(status.slowReadRounds.load(ordering: .relaxed)))
+                + "read index requests.", Double(status.statistics.replica.slowReads))
         out.single(
             "etcd_server_read_indexes_failed_total", .counter,
             "The total number of failed read indexes seen.",
-            Double(status.failedReadRounds.load(ordering: .relaxed)))
+            Double(status.statistics.replica.failedReads))
         out.single(
             "etcd_server_slow_apply_total", .counter,
             "The total number of slow apply requests (likely overloaded from slow disk).",
-            Double(status.slowApplies.load(ordering: .relaxed)))
+            Double(status.statistics.slowApplies.load(ordering: .relaxed)))
         out.single(
             "etcd_server_snapshot_apply_in_progress_total", .gauge,
             "1 if the server is applying the incoming snapshot. 0 if none.",
-            status.isInstalling.load(ordering: .relaxed) ? 1 : 0)
+            status.statistics.isInstalling.load(ordering: .relaxed) ? 1 : 0)
         // Without a quota, report the maximum size of the database, because alerts compare its size with this number.
         // With 0 it would seem infinitely full. With etcd's −1, alerts would expect it to be full within four hours.
         out.single(
@@ -211,7 +211,7 @@ enum MetricsEndpoint {
             &out, "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
             ("server_id", node.memberID.description))
         out.family("etcd_debugging_server_alarms", .gauge, "Alarms for every member in cluster.")
-        let active = status.activeAlarms.withLock { $0 }
+        let active = status.replicated.activeAlarms.withLock { $0 }
         let own = [AlarmType.noSpace, .corrupt].map { Alarm(member: node.memberID, type: $0) }
         // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
         for alarm in Set(active).union(own).sorted() {

@@ -108,24 +108,24 @@ enum PeerMetrics {
         out.single(
             "moonraft_peer_messages_refused_total", .counter,
             "Peer messages that Raft rejected.",
-            Double(status.rejectedMessages.load(ordering: .relaxed)))
+            Double(status.statistics.replica.rejectedMessages))
         out.single(
             "moonraft_peer_messages_dropped_total", .counter,
             "Peer messages dropped because the replica's mailbox was full.",
-            Double(status.droppedMessages.load(ordering: .relaxed)))
+            Double(status.mailbox.droppedMessages.load(ordering: .relaxed)))
         out.single(
             "moonraft_snapshots_installed_total", .counter,
             "Snapshots from other members that replaced this member's state.",
-            Double(status.snapshotsInstalled.load(ordering: .relaxed)))
+            Double(status.statistics.replica.snapshotsInstalled))
         out.single(
             "moonraft_leader_resignations_total", .counter,
             "Times that this leader resigned because its log was not durable within an election timeout.",
-            Double(status.stallResignations.load(ordering: .relaxed)))
+            Double(status.statistics.replica.stallResignations))
     }
 
     /// Only the leader knows these values, so other members do not write them.
     private static func lag(_ status: NodeStatus, _ out: inout Exposition) {
-        let members = status.followerLag.withLock { $0 }
+        let members = status.statistics.followerLag.withLock { $0 }
         if members.isEmpty { return }
         let now = Instant.now
         let entries = "moonraft_follower_lag_entries"

@@ -89,7 +89,7 @@ extension PolicyGate {
     /// callers are anonymous, and each of their requests is recorded.
     private func isUnauthenticated(_ identity: PluginIdentity) -> Bool {
         identity.user.isEmpty
-            && (plugins.set.hasAuthn || context.node.status.authRevision.load(ordering: .acquiring) != 0)
+            && (plugins.set.hasAuthn || context.node.status.replicated.authRevision.load(ordering: .acquiring) != 0)
     }
 
     /// The trail of a call that no hook evaluates: a login, a call of the Plugins service, or a request that was

@@ -30,7 +30,7 @@ enum JobCall {
     private static func change(_ request: Request, _ wanted: Moonraftpb_PluginRunJobRequest, attempts: Int) throws {
         let context = request.context
         let (plugin, gate) = try find(wanted.name, request)
-        let last = context.status.timers.withLock { $0[wanted.name] }
+        let last = context.status.replicated.timers.withLock { $0[wanted.name] }
         var response = Moonraftpb_PluginRunJobResponse()
         response.header = context.generatedHeader()
         response.wasRunning = last?.job != nil && last?.cursor != nil

@@ -38,7 +38,7 @@ final class MaintenanceService {
         var response = Etcdserverpb_StatusResponse()
         response.header = context.generatedHeader()
         response.version = ProductVersion.server
-        response.dbSize = Int64(clamping: status.backendBytes.load(ordering: .relaxed))
+        response.dbSize = Int64(clamping: status.backend.fileBytes.load(ordering: .relaxed))
         response.dbSizeInUse = Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
         response.leader = status.leader.load(ordering: .relaxed)
         response.raftIndex = status.commitIndex.load(ordering: .relaxed)

@@ -102,7 +102,7 @@ final class PluginService {
     /// of old logs, so the check comes before the proposal.
     private func rollBack(_ request: Request) {
         request.whenReadable(serializable: false) { [context] in
-            let (active, before) = context.node.status.plugins.withLock { ($0.active, $0.history.last) }
+            let (active, before) = context.node.status.replicated.plugins.withLock { ($0.active, $0.history.last) }
             if before == 0 {
                 throw RPCStatus(
                     .failedPrecondition,
@@ -116,7 +116,7 @@ final class PluginService {
     func list(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Moonraftpb_PluginListRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
-            let plugins = context.node.status.plugins.withLock { $0 }
+            let plugins = context.node.status.replicated.plugins.withLock { $0 }
             var response = Moonraftpb_PluginListResponse()
             response.header = context.generatedHeader()
             response.sets = plugins.sortedSets.map(\.proto)
@@ -134,7 +134,7 @@ final class PluginService {
     func getPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let wanted: Moonraftpb_PluginGetPieceRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
-            let package = context.node.status.plugins.withLock { $0.packages[wanted.digest] }
+            let package = context.node.status.replicated.plugins.withLock { $0.packages[wanted.digest] }
             guard let package, package.isComplete, package.chunks.indices.contains(Int(wanted.index)) else {
                 throw ApplyError.pluginPackageMissing
             }

@@ -56,7 +56,7 @@ final class TimerService {
             failures = [:]
         }
         if gate.isOutdated { return }
-        let table = context.status.timers.withLock { $0 }
+        let table = context.status.replicated.timers.withLock { $0 }
         let hasJobs = context.status.featureLevel >= .version06
         if hasJobs { markOutdatedJobs(table) }
         let now = timeSince1970().wholeMilliseconds
@@ -189,7 +189,7 @@ final class TimerService {
         guard let failure, ![.timerStepTaken, .pluginsChanged].contains(failure.reason) else {
             return failures[name] = nil
         }
-        let last = context.status.timers.withLock { $0[name] }
+        let last = context.status.replicated.timers.withLock { $0[name] }
         var pauses = failures[name]?.pauses ?? Self.pauses
         let pause = pauses.next()
         failures[name] = (pauses, .now + pause, last?.job?.run)

@@ -1,0 +1,113 @@
+import MoonraftBase
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftThreads
+import Synchronization
+
+/// The node's state as other threads see it.
+@usableFromInline package final class NodeStatus: Sendable {
+    // Requests read these words without a lock. Each turn writes them, in `publish`.
+    package let term = Atomic<UInt64>(0)
+    /// The leader's id; 0 when none is known.
+    @usableFromInline package let leader = Atomic<UInt64>(0)
+    /// True while this member is a learner. Learners serve only a few calls (etcd server/etcdserver/api/v3rpc/util.go).
+    package let isLearner = Atomic<Bool>(false)
+    package let isSoleVoter = Atomic<Bool>(false)
+    package let commitIndex = Atomic<UInt64>(0)
+    package let appliedIndex = Atomic<UInt64>(0)
+    /// True while linearizable reads may be served from the store without asking other members.
+    package let readsNeedNoRound = Atomic<Bool>(false)
+    package let backendBytesInUse = Atomic<UInt64>(0)
+    /// Bytes that are applied but not yet committed to the backend.
+    package let pendingBytes = Atomic<UInt64>(0)
+    /// Whether a compaction has yet to free its space. It turns false after `backendBytesInUse` has its new value.
+    package let isCompacting = Atomic<Bool>(false)
+    /// True during a repair, and while a sole voter's database is damaged.
+    package let isDamaged = Atomic<Bool>(false)
+    /// Whether the cluster's state lists its version and this member's name and client URLs.
+    package let isPublished = Atomic<Bool>(false)
+    /// See `Replica.mayStop`.
+    package let mayStop = Atomic<Bool>(false)
+
+    // Each of these values names its writer. They are stored inline, so a read follows no further pointer.
+    package let replicated = ReplicatedState()
+    package let availability = Availability()
+    package let statistics = TurnStatistics()
+    package let mailbox = MailboxStatus()
+    package let backend = BackendStatus()
+    package let scrub = ScrubStatus()
+
+    // `LogWriter` writes these two.
+    package let walBytesWritten = Atomic<UInt64>(0)
+    package let syncs = RecentSyncs()
+
+    /// Whether this member must not serve clients while authentication is off. It follows the configuration.
+    package let requiresAuthentication = Atomic<Bool>(false)
+    package let maintenance = MaintenanceDurations()
+    package let background = BackgroundPacer()
+    package let reservations = KeyReservations()
+    /// Takes the expired leases whose keys scripts must see, in the turn that has found them. It must not block.
+    package let expiryHandler = Callback<[ExpiredLease]>()
+
+    package init() {}
+
+    /// Copies the replica's state into these fields.
+    func publish(_ replica: Replica) {
+        term.store(replica.term, ordering: .relaxed)
+        leader.store((replica.leader ?? 0).rawValue, ordering: .relaxed)
+        isPublished.store(
+            replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
+        isLearner.store(replica.isLearner, ordering: .relaxed)
+        commitIndex.store(replica.commitIndex, ordering: .relaxed)
+        appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)
+        pendingBytes.store(UInt64(replica.pendingBytes), ordering: .relaxed)
+        backendBytesInUse.store(UInt64(clamping: replica.machine.storageBytes), ordering: .relaxed)
+        isCompacting.store(replica.isCompacting, ordering: .releasing)
+        statistics.publish(replica)
+        readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
+        mayStop.store(replica.mayStop, ordering: .relaxed)
+        publishIntegrity(replica)
+        availability.publish(replica)
+    }
+
+    /// Counts checks and not time, so a process that was paused as a whole does not look stalled.
+    func countSecondWithoutTurn(limit: Duration) {
+        guard availability.countSecondWithoutTurn() > limit.wholeSeconds, serving.level != .nothing,
+            !isSoleVoter.load(ordering: .relaxed)
+        else { return }
+        set(.stalled)
+    }
+
+    package func set(_ state: Serving) { availability.set(state) }
+
+    /// Whether this member serves clients, or why it does not.
+    package var serving: Serving {
+        let state = replicaServing
+        let isOpen =
+            requiresAuthentication.load(ordering: .relaxed) && replicated.authRevision.load(ordering: .acquiring) == 0
+        // A migration needs an empty cluster, and brings the users of its source.
+        return isOpen && [.yes, .forming, .awaitingRevision].contains(state) ? .awaitingUsers : state
+    }
+
+    /// The same, whether or not the member has the users that it requires.
+    package var replicaServing: Serving { availability.serving }
+
+    func publishIntegrity(_ replica: Replica) {
+        replicated.publish(replica.machine.featureLevel)
+        isSoleVoter.store(replica.isSoleVoter, ordering: .relaxed)
+        isDamaged.store(replica.isDamaged, ordering: .relaxed)
+    }
+
+    /// Users and roles. They are at least as new as every response that this member has given. Read them again when
+    /// `replicated.authRevision` differs from their `activeRevision`.
+    package var auth: AuthState { replicated.auth }
+
+    /// The bits of `replicated.alarms`.
+    package static let noSpaceBit: UInt8 = 1 << 1
+    package static let corruptBit: UInt8 = 1 << 2
+
+    @inlinable package var hasLeader: Bool { leader.load(ordering: .relaxed) != 0 }
+    package var featureLevel: FeatureLevel { replicated.featureLevel }
+    package var hasNoSpaceAlarm: Bool { replicated.alarms.load(ordering: .relaxed) & Self.noSpaceBit != 0 }
+    package var hasCorruptAlarm: Bool { replicated.alarms.load(ordering: .relaxed) & Self.corruptBit != 0 }
+}
