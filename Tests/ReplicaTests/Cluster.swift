@@ -3,6 +3,7 @@
 // the simulator (Sources/Programs/Simulation); these tests are for single sequences of events.
 
 import MoonraftBase
+import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -144,7 +145,10 @@ final class Cluster {
 
     @discardableResult
     func put(_ key: String, by id: MemberID) throws -> Asked {
-        let body: [UInt8] = [0x0A, UInt8(key.utf8.count)] + key.utf8 + [0x12, 1, 0x78]
+        let body = ByteWriter.encode {
+            $0.string(1, key)
+            $0.string(2, "x")
+        }
         return try propose(Command.encode(kind: .put, body: body), by: id)
     }
 
