@@ -11,9 +11,10 @@ import Testing
 @testable import MoonraftRPC
 
 final class InProcessCall: CallTransport, @unchecked Sendable {
-    // Unchecked: only the event loop uses `call` and `isWritable`.
+    // Unchecked: only the event loop uses the variables.
     private var call: ServerCall?
     private(set) var isWritable = true
+    private var parts: [UInt8] = []
     private let loop: ServerLoop
     private let messages = Mutex([[UInt8]]())
     private let status = Mutex<RPCStatus?>(nil)
@@ -46,6 +47,18 @@ final class InProcessCall: CallTransport, @unchecked Sendable {
     }
 
     func send(_ message: UnsafeRawBufferPointer) { messages.withLock { $0.append([UInt8](message)) } }
+
+    func send(part: UnsafeRawBufferPointer, isLast: Bool) {
+        parts += part
+        if isLast { exchange(&parts, with: []).withUnsafeBytes(send) }
+    }
+
+    /// Waits until the call holds so much for a client that does not read that it takes no more. Returns these bytes.
+    @discardableResult
+    func waitUntilFull() throws -> Int {
+        #expect(eventually { (try? loop.eventLoop.submit { self.call?.isWritable }.wait()) == false })
+        return try loop.eventLoop.submit { self.call?.bufferedBytes ?? 0 }.wait()
+    }
 
     func finish(_ status: RPCStatus, trailers: [(String, String)]) {
         call = nil

@@ -147,6 +147,25 @@ import Testing
         }
     }
 
+    @Test func aNestedTransactionThatOnlyReadsHasNoLimitOnItsSteps() throws {
+        try withNode(options: { $0.maxTxnSteps = 1 }) { served in
+            for key in keys(8) { #expect(served.write(key, String(repeating: "x", count: 1_000_000)) == .ok) }
+            let range = Encoded.range("k", to: "l")
+            var txn = Etcdserverpb_TxnRequest()
+            txn.success = [
+                try .with {
+                    $0.requestTxn.success = [try .with { $0.requestRange = try .init(serializedBytes: range) }]
+                }
+            ]
+            let response: Etcdserverpb_TxnResponse = try served.ask(.txn, txn.encoded)
+            let nested = try #require(response.responses.first).responseTxn
+            #expect(response.header == served.header(9) && nested.succeeded && nested.header == .init())
+            #expect(nested.responses.first?.responseRange.kvs.map(\.key.asText) == keys(8))
+            txn.failure = [.with { $0.requestPut.key = Data("written".utf8) }]
+            #expect(served.call(.txn, txn.encoded).message.contains("limits.max-txn-steps"))
+        }
+    }
+
     @Test func manyLongRangesAtOnceAllGetResponses() throws {
         try withNode(options: { $0.maxLoopRangeKeys = 1 }) { served in
             #expect(served.call(.txn, Encoded.txn(putting: keys(30))) == .ok)

@@ -170,7 +170,7 @@ import Testing
         }
         var log = [Command.encode(kind: .txn, body: message)]
         // The deepest nesting that is decoded, and one level more.
-        for depth in [maxTxnNesting, maxTxnNesting + 1] {
+        for depth in [maxWritingTxnNesting, maxWritingTxnNesting + 1] {
             var nested = Txn(then: [.put(Put("a", "deep"))])
             for _ in 0..<depth { nested = Txn(then: [.txn(nested)]) }
             log.append(Command.encode(kind: .txn, body: nested.message))

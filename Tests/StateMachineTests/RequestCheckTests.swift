@@ -314,7 +314,8 @@ private func verdict(_ get: Get) -> ApplyError? {
         #expect(read(Txn(then: [linear], else: [local]))! == (true, false))
         #expect(read(Txn(then: [.put(Put("a"))]))! == (false, false))
         #expect(read(Txn(else: [.delete(Delete("a"))]))! == (false, false))
-        #expect(read(Txn(then: [.txn(Txn(then: [local]))]))! == (false, false))
+        #expect(read(Txn(then: [.txn(Txn(then: [local]))]))! == (true, false))
+        #expect(read(Txn(then: [.txn(Txn(else: [.put(Put("a"))]))]))! == (false, false))
     }
 }
 

@@ -22,6 +22,14 @@ import Testing
         #expect((keys..<2 * keys).contains(cost(Txn([allExist])).limited.steps))
     }
 
+    @Test func onlyTheCostlierBranchCountsUnlessItIsNested() {
+        let all = Operation.get(Get("k", "l"))
+        let once = cost(Txn(then: [all])).limited
+        #expect(cost(Txn(then: [all], else: [all])).limited == once)
+        #expect(cost(Txn(then: [.get(Get("k1"))], else: [all])).limited == once)
+        #expect(cost(Txn(then: [.txn(Txn(then: [all], else: [all]))])).limited.steps > 2 * once.steps)
+    }
+
     @Test func aPageAndACountDoNotDependOnTheWidthOfTheirRange() {
         let cost = cost(Txn(then: [.get(Get("k", "l", limit: 2)), .get(Get("k", "l", countOnly: true))]))
         #expect(cost.limited.steps < 200 && (200..<300).contains(cost.limited.responseBytes))

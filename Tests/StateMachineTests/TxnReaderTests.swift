@@ -68,10 +68,30 @@ import Testing
                 let txn = Txn(compare, then: operation, else: [.get(Get("k10001"))])
                 let applied = try machine.response(txn)
                 #expect(try read(machine, txn) == applied)
+                let nested = Txn(then: [.txn(Txn(then: [.txn(txn), .get(Get("k10002"))])), .txn(Txn())])
+                #expect(try read(machine, nested) == machine.response(nested))
                 seen.insert(applied)
             }
         }
         #expect(seen.count == 7, "\(seen)")
+    }
+
+    @Test func theFramingOfAResponseInPartsSurroundsItsRanges() throws {
+        let machine = Machine()
+        machine.put("a", String(repeating: "v", count: 200))
+        let get = Operation.get(Get("a"))
+        let failing = Txn([Compare("a", "", Outcome.equal, .version(0))], else: [get, .txn(Txn()), get])
+        let txn = Txn(then: [.txn(Txn(then: [.txn(failing)])), get, .txn(Txn())])
+        let reader = MemoryReader(machine.backend)
+        try txn.message.withUnsafeBytes { bytes in
+            var plan = try TxnPlan(TxnRequestView(bytes), store: machine.store, reader: reader)
+            while !plan.isComplete { try plan.step(store: machine.store, reader: reader) }
+            var range = ByteWriter()
+            try plan.openRanges(in: machine.store)[0].read(upTo: .max, reader: reader, into: &range)
+            range.int64(4, 1)
+            let framing = plan.framing(rangeLengths: [range.count, range.count, range.count])
+            #expect(Array(framing.joined(separator: range.bytes)) == machine.txn(txn).body)
+        }
     }
 
     @Test func anEmptyStoreRespondsToo() throws {

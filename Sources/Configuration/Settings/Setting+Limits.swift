@@ -21,7 +21,7 @@ extension Setting {
             "limits.max-txn-steps", \.limits.maxTransactionSteps, in: 1...1_000_000_000, unit: "steps",
             """
             Work that a transaction which writes may cause on every member. Comparing a key is one step, returning one about \
-            17, and so is each KiB. The default takes about 10 ms. Deleting keys does not count.
+            17, and so is each KiB. The default takes about 15 ms. Deleting keys does not count.
             """),
         .size(
             "limits.memory", \.limits.memoryBytes, in: 0...(16 << 40),

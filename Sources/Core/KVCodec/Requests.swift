@@ -1,9 +1,11 @@
 // Decoded KV requests. Their slices point into the message's bytes and must not outlive them. Field numbers: etcd
 // api/etcdserverpb/rpc.proto.
 
-/// Deepest nesting of transactions that is decoded. etcd limits the number of operations, not the depth. This limit
-/// protects the decoder's stack.
-package let maxTxnNesting = 64
+/// Deepest nesting of transactions that is decoded, which protects the decoder's stack. etcd limits only the number of
+/// operations, and its default allows this depth.
+package let maxTxnNesting = 128
+/// The same for a transaction that writes. It decides how an entry is applied, so it must be equal in all releases.
+package let maxWritingTxnNesting = 64
 
 /// `RangeRequest.SortOrder`. A raw number, so that validation sees unknown values.
 package enum SortOrder { package static let none: Int32 = 0, ascend: Int32 = 1, descend: Int32 = 2 }
@@ -177,7 +179,7 @@ package indirect enum RequestOpView {
     case deleteRange(DeleteRangeRequestView)
     case txn(TxnRequestView)
 
-    package init(_ bytes: UnsafeRawBufferPointer, depth: Int) throws(DecodeError) {
+    fileprivate init(_ bytes: UnsafeRawBufferPointer, levelsLeft: Int) throws(DecodeError) {
         self = .none
         var reader = ProtoReader(bytes)
         while let tag = try reader.next() {
@@ -185,7 +187,7 @@ package indirect enum RequestOpView {
             case 1: self = .range(try RangeRequestView(try reader.slice(tag)))
             case 2: self = .put(try PutRequestView(try reader.slice(tag)))
             case 3: self = .deleteRange(try DeleteRangeRequestView(try reader.slice(tag)))
-            case 4: self = .txn(try TxnRequestView(try reader.slice(tag), depth: depth &+ 1))
+            case 4: self = .txn(try TxnRequestView(try reader.slice(tag), levelsLeft: levelsLeft &- 1))
             default: try reader.skip(tag)
             }
         }
@@ -200,14 +202,24 @@ package struct TxnRequestView {
 
     package init() {}
 
-    package init(_ bytes: UnsafeRawBufferPointer, depth: Int = 0) throws(DecodeError) {
-        if depth > maxTxnNesting { throw .nestingTooDeep }
+    package init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        do {
+            self = try Self(bytes, levelsLeft: maxWritingTxnNesting)
+        } catch {
+            guard case .nestingTooDeep = error else { throw error }
+            self = try Self(bytes, levelsLeft: maxTxnNesting)
+            guard isReadOnly(self) else { throw error }
+        }
+    }
+
+    fileprivate init(_ bytes: UnsafeRawBufferPointer, levelsLeft: Int) throws(DecodeError) {
+        if levelsLeft < 0 { throw .nestingTooDeep }
         var reader = ProtoReader(bytes)
         while let tag = try reader.next() {
             switch tag.field {
             case 1: compare.append(try CompareView(try reader.slice(tag)))
-            case 2: success.append(try RequestOpView(try reader.slice(tag), depth: depth))
-            case 3: failure.append(try RequestOpView(try reader.slice(tag), depth: depth))
+            case 2: success.append(try RequestOpView(try reader.slice(tag), levelsLeft: levelsLeft))
+            case 3: failure.append(try RequestOpView(try reader.slice(tag), levelsLeft: levelsLeft))
             default: try reader.skip(tag)
             }
         }

@@ -6,18 +6,33 @@ package enum EventReason: UInt8, Sendable {
 }
 
 /// One change in an `EventBatch`. The ranges are positions in the batch's `bytes`.
+///
+/// A delete can make millions of them at once, so they store short lengths instead of ranges.
 package struct EventRecord: Sendable, Equatable {
-    package var isDelete: Bool
+    package let lease: Int64
+    let start: Int
+    let packedPrevious: PackedRevision
+    let recordLength: UInt32
+    let keyLength: UInt32
+    /// Both offsets count from `start`.
+    let recordOffset: UInt8
+    let keyOffset: UInt8
+    package let isDelete: Bool
     /// Whether the put created the key: create revision = mod revision.
-    package var created: Bool
-    package var lease: Int64
+    package let created: Bool
+
     /// The revision of the previous version, for prev_kv; nil when there was none.
-    package var previous: Revision?
+    package var previous: Revision? { packedPrevious.revision }
     /// The complete field 11: tag, length, event.
-    package var field: Range<Int>
-    package var key: Range<Int>
+    package var field: Range<Int> { start..<record.upperBound }
+    package var key: Range<Int> { range(at: keyOffset, length: keyLength) }
     /// The encoded KeyValue. For a delete it holds the key and mod_revision.
-    package var record: Range<Int>
+    package var record: Range<Int> { range(at: recordOffset, length: recordLength) }
+
+    private func range(at offset: UInt8, length: UInt32) -> Range<Int> {
+        let first = start &+ Int(offset)
+        return first..<first &+ Int(length)
+    }
 }
 
 /// The changes of a batch. Most revisions have only one, which needs no allocation here.
@@ -60,9 +75,15 @@ package struct EventAuthor: Sendable, Equatable {
     /// `mvccpb.Event` {1 type, 2 kv} without prev_kv.
     @usableFromInline package let bytes: [UInt8]
     package let events: EventRecords
+    /// The approximate size of the versions that the events replace. History reports it only to a ``BatchLimit`` that counts it.
+    let previousBytes: Int
     private let authors: [EventAuthor]?
 
-    init(revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords, authors: [EventAuthor]? = nil) {
+    init(
+        revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords, previousBytes: Int,
+        authors: [EventAuthor]?
+    ) {
+        self.previousBytes = previousBytes
         self.authors = authors
         self.revision = revision
         self.reason = reason

@@ -1,14 +1,34 @@
 import MoonraftKVCodec
 
-/// A change before it is encoded as an event. `record` points into the record buffer or a reader and must stay
-/// valid until the batch has been built.
+/// A change before it is encoded as an event. Its record must stay valid until the batch has been built.
+///
+/// A delete can make millions of them at once, so the fields are short and need no padding.
 struct Change {
-    var record: UnsafeRawBufferPointer
-    var key: UnsafeRawBufferPointer
-    var isDelete: Bool
-    var created: Bool
-    var lease: Int64
-    var previous: Revision?
+    private let start: UnsafeRawPointer
+    let lease: Int64
+    let previous: PackedRevision
+    private let recordLength: UInt32
+    let keyLength: UInt32
+    let isDelete: Bool
+    let created: Bool
+
+    @inline(__always) init(
+        record: UnsafeRawPointer, length: Int, keyLength: Int, isDelete: Bool, created: Bool, lease: Int64,
+        previous: Revision?
+    ) {
+        start = record
+        recordLength = UInt32(truncatingIfNeeded: length)
+        self.keyLength = UInt32(truncatingIfNeeded: keyLength)
+        self.isDelete = isDelete
+        self.created = created
+        self.lease = lease
+        self.previous = PackedRevision(previous)
+    }
+
+    /// The key is the first field of a record, so it follows one tag and its length.
+    @inline(__always) var keyOffset: Int { keyLength == 0 ? 0 : 1 &+ varintSize(UInt64(keyLength)) }
+    @inline(__always) var key: UnsafeRawBufferPointer { .init(start: start + keyOffset, count: Int(keyLength)) }
+    @inline(__always) var record: UnsafeRawBufferPointer { .init(start: start, count: Int(recordLength)) }
 }
 
 /// Encodes the changes of one revision. It computes the sizes first, so it needs one allocation and one copy per
@@ -31,7 +51,8 @@ enum EventBatchBuilder {
     }
 
     static func build(
-        revision: Int64, reason: EventReason, changes: UnsafeBufferPointer<Change>, authors: [EventAuthor]? = nil
+        revision: Int64, reason: EventReason, changes: UnsafeBufferPointer<Change>, previousBytes: Int,
+        authors: [EventAuthor]? = nil
     ) -> EventBatch {
         var total = 0
         for change in changes { total &+= sizes(change, revision).field }
@@ -40,7 +61,9 @@ enum EventBatchBuilder {
             let base = cursor.pointer
             for change in changes { events.append(encode(change, revision, &cursor, base: base)) }
         }
-        return EventBatch(revision: revision, reason: reason, bytes: bytes, events: events, authors: authors)
+        return EventBatch(
+            revision: revision, reason: reason, bytes: bytes, events: events, previousBytes: previousBytes,
+            authors: authors)
     }
 
     private static func encode(
@@ -63,12 +86,11 @@ enum EventBatchBuilder {
         } else {
             cursor.raw(change.record)
         }
-        let end = cursor.pointer - base
-        let keyStart = record &+ 1 &+ varintSize(UInt64(change.key.count))
         return EventRecord(
-            isDelete: change.isDelete, created: change.created, lease: change.lease,
-            previous: change.previous, field: start..<end,
-            key: change.key.isEmpty ? record..<record : keyStart..<(keyStart &+ change.key.count),
-            record: record..<end)
+            lease: change.lease, start: start, packedPrevious: change.previous,
+            recordLength: UInt32(truncatingIfNeeded: size.record), keyLength: change.keyLength,
+            recordOffset: UInt8(truncatingIfNeeded: record &- start),
+            keyOffset: UInt8(truncatingIfNeeded: record &- start &+ change.keyOffset), isDelete: change.isDelete,
+            created: change.created)
     }
 }

@@ -37,16 +37,20 @@ extension MVCCStore {
     ///
     /// `from` may equal the compaction revision: as in etcd, the events of that revision are complete.
     ///
-    /// - Parameter keys: selects the events by their keys. The others count towards the limits, but cost little.
+    /// - Parameters:
+    ///   - revisionLimit: the read stops before a larger revision, even at `from`. A ``PinnedRevision`` reads that in parts.
+    ///   - keys: selects the events by their keys. The others count towards the limits, but cost little.
     /// - Returns: the first revision that was not delivered; `through + 1` when all were.
     /// - Throws: `.compacted` when `from` is below the compaction revision or the store was restored in the
     ///   meantime; `.corruptRecord`.
     package func history(
-        from: Int64, through: Int64, maxEvents: Int, maxBytes: Int, reader: RecordReader,
+        from: Int64, through: Int64, maxEvents: Int, maxBytes: Int, revisionLimit: BatchLimit = .unlimited,
+        reader: RecordReader,
         keys: (UnsafeRawBufferPointer) -> Bool = { _ in true }, _ body: (EventBatch) -> Void
     ) throws(MVCCError) -> Int64 {
         var read = HistoryRead(
-            next: from, through: through, eventsLeft: max(1, maxEvents), bytesLeft: max(1, maxBytes))
+            next: from, through: through, eventsLeft: max(1, maxEvents), bytesLeft: max(1, maxBytes),
+            revisionLimit: revisionLimit)
         var isFirst = true
         var batches: [EventBatch] = []
         try inChunks(reader) {
@@ -72,6 +76,7 @@ struct HistoryRead {
     var through: Int64
     var eventsLeft: Int
     var bytesLeft: Int
+    let revisionLimit: BatchLimit
 
     /// Builds batches of complete revisions. Returns true at the end of the range, or when the limit of events or
     /// bytes is reached.
@@ -80,27 +85,19 @@ struct HistoryRead {
         _ batches: inout [EventBatch]
     ) throws(MVCCError) -> Bool {
         if next > through { return true }
-        var changes: [Change] = []
-        // A reader may reuse the memory of a record for the next one.
-        var copies = RecordBuffer.run(store.configuration)
+        var collector = BatchCollector(store, limit: revisionLimit)
         var main = next
         var seen = 0
         var failure: Revision?
         var isDone = false
         var isPaused = false
+        var fits = true
         let chunk = store.configuration.rangeChunkKeys
         func close() {
-            if !changes.isEmpty {
-                let batch = changes.withUnsafeBufferPointer {
-                    EventBatchBuilder.build(revision: main, reason: .unknown, changes: $0)
-                }
-                eventsLeft &-= changes.count
-                bytesLeft &-= batch.bytes.count
+            if let batch = collector.takeBatch(revision: main) {
+                eventsLeft &-= batch.events.count
+                bytesLeft &-= max(batch.bytes.count, batch.previousBytes)
                 batches.append(batch)
-                changes.removeAll(keepingCapacity: true)
-                if copies.recordBytes > store.configuration.rangeChunkBytes {
-                    copies = RecordBuffer.run(store.configuration)
-                }
             }
             next = main &+ 1
         }
@@ -119,21 +116,25 @@ struct HistoryRead {
                 return false
             }
             if keys(view.key) {
-                let copy = copies.append(revision, isTombstone: isTombstone, length: record.count)
-                var change = Self.change(revision, isTombstone, record, view, store)
-                change.move(to: copy)
-                changes.append(change)
+                // Below the compaction revision the result would depend on the progress of the physical compaction, so
+                // report no previous version.
+                fits = collector.add(
+                    record, view, at: revision, isTombstone: isTombstone, findsPrevious: main > store.compactRevision)
             } else {
+                fits = collector.skip(record)
                 eventsLeft &-= 1
                 bytesLeft &-= record.count
             }
-            return true
+            return fits
         }
         if let failure {
             store.noteDamage(at: failure)
             throw .corruptRecord(failure)
         }
-        defer { withExtendedLifetime(copies) {} }
+        if !fits {
+            next = main
+            return true
+        }
         if isPaused { return false }
         if !isDone {
             close()
@@ -142,31 +143,5 @@ struct HistoryRead {
             next = through &+ 1
         }
         return true
-    }
-
-    private static func change(
-        _ revision: Revision, _ isTombstone: Bool, _ record: UnsafeRawBufferPointer,
-        _ view: KeyValueView, _ store: MVCCStore
-    ) -> Change {
-        var previous: Revision?
-        // Below the compaction revision the result would depend on the progress of the physical compaction, so
-        // report no previous version.
-        if revision.main > store.compactRevision, let entry = store.index.find(view.key) {
-            previous = MVCCStore.versionBefore(revision.main, entry)
-        }
-        return Change(
-            record: record, key: view.key, isDelete: isTombstone,
-            created: !isTombstone && view.createRevision == revision.main, lease: view.lease,
-            previous: previous)
-    }
-}
-
-extension Change {
-    /// Copies the record to memory of its length, and refers to the copy.
-    fileprivate mutating func move(to memory: UnsafeMutableRawPointer) {
-        guard let start = record.baseAddress else { return }
-        memory.copyMemory(from: start, byteCount: record.count)
-        key = UnsafeRawBufferPointer(start: memory + ((key.baseAddress ?? start) - start), count: key.count)
-        record = UnsafeRawBufferPointer(start: memory, count: record.count)
     }
 }

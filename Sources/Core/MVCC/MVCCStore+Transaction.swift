@@ -32,8 +32,7 @@ extension MVCCStore {
         let revision = nextRevision()
         let (place, found) = index.locate(key)
         var previous: KeyMetadata?
-        var change = Change(
-            record: key, key: key, isDelete: false, created: true, lease: lease, previous: nil)
+        var versionBefore: Revision?
         var view = KeyValueView()
         view.key = key
         view.createRevision = revision.main
@@ -43,9 +42,10 @@ extension MVCCStore {
         view.lease = lease
         if found {
             let entry = place.leaf.entry(place.position)
-            change.previous = Self.versionBefore(revision.main, entry)
+            versionBefore = Self.versionBefore(revision.main, entry)
             if entry.isLive {
                 previous = entry.metadata
+                replacedBytes &+= Int(entry.recordSize)
                 view.createRevision = entry.createMain
                 view.version = entry.version &+ 1
             }
@@ -54,9 +54,6 @@ extension MVCCStore {
         let target = records.append(revision, isTombstone: false, length: size)
         view.encode(to: target)
         let checksum = moonraft_crc32c(0, target, size)
-        change.record = UnsafeRawBufferPointer(start: target, count: size)
-        change.key = Self.keySlice(target, key.count)
-        change.created = view.createRevision == revision.main
         if found {
             index.replace(
                 place, revision: revision, create: view.createRevision, version: view.version,
@@ -67,7 +64,10 @@ extension MVCCStore {
                 version: view.version, lease: lease, recordSize: size, checksum: checksum)
         }
         liveRecordBytes &+= size &- (previous?.recordSize ?? 0)
-        changes.append(change)
+        changes.append(
+            Change(
+                record: target, length: size, keyLength: key.count, isDelete: false,
+                created: view.createRevision == revision.main, lease: lease, previous: versionBefore))
         return previous
     }
 
@@ -93,10 +93,10 @@ extension MVCCStore {
             cursor.data(1, keyBytes)
             changes.append(
                 Change(
-                    record: UnsafeRawBufferPointer(start: target, count: size),
-                    key: Self.keySlice(target, keyBytes.count), isDelete: true, created: false,
+                    record: target, length: size, keyLength: keyBytes.count, isDelete: true, created: false,
                     lease: 0, previous: Self.versionBefore(revision.main, entry)))
             liveRecordBytes &-= previous.recordSize
+            replacedBytes &+= previous.recordSize
             deleted &+= 1
             return (revision, size)
         }
@@ -176,8 +176,10 @@ extension MVCCStore {
         if changes.isEmpty { return nil }
         publishedRevision.store(main, ordering: .releasing)
         let batch = changes.withUnsafeBufferPointer {
-            EventBatchBuilder.build(revision: main, reason: reason, changes: $0, authors: authors)
+            EventBatchBuilder.build(
+                revision: main, reason: reason, changes: $0, previousBytes: replacedBytes, authors: authors)
         }
+        replacedBytes = 0
         // A range delete may have made the array far larger than transactions usually need.
         changes.removeAll(keepingCapacity: changes.capacity <= Self.keptChanges)
         return batch
@@ -205,14 +207,5 @@ extension MVCCStore {
     static func versionBefore(_ main: Int64, _ entry: KeyEntry) -> Revision? {
         guard let version = entry.version(at: main &- 1), !version.isTombstone else { return nil }
         return version.revision
-    }
-
-    /// The key inside an encoded record.
-    @inline(__always) private static func keySlice(
-        _ record: UnsafeMutableRawPointer, _ length: Int
-    ) -> UnsafeRawBufferPointer {
-        if length == 0 { return UnsafeRawBufferPointer(start: record, count: 0) }
-        return UnsafeRawBufferPointer(
-            start: record + (1 &+ varintSize(UInt64(length))), count: length)
     }
 }

@@ -15,3 +15,17 @@
         left.main == right.main ? left.sub < right.sub : left.main < right.main
     }
 }
+
+/// An optional revision from the key index in 12 bytes instead of 24.
+struct PackedRevision: Equatable {
+    /// 0 stands for nil.
+    private let main: Int64
+    private let sub: UInt32
+
+    @inline(__always) init(_ revision: Revision?) {
+        main = revision?.main ?? 0
+        sub = UInt32(truncatingIfNeeded: revision?.sub ?? 0)
+    }
+
+    @inline(__always) var revision: Revision? { main == 0 ? nil : Revision(main: main, sub: Int64(sub)) }
+}

@@ -1,8 +1,8 @@
 import MoonraftKVCodec
 import MoonraftMVCC
 
-/// What a command would cost if it were applied now: in work, in the database and in the key index. Both branches of a transaction count, because
-/// either may run by then.
+/// What a command would cost if it were applied now: in work, in the database and in the key index. Either branch of a transaction
+/// may run by then, so the work of the costlier one counts.
 ///
 /// A member estimates this before it proposes a request. Limits on it never decide how an entry is applied.
 package struct RequestCost: Equatable, Sendable {
@@ -18,6 +18,7 @@ package struct RequestCost: Equatable, Sendable {
     package var indexGrowth: IndexGrowth?
 
     private var widestSearch = 0
+    private var isInTransaction = false
 
     package init() {}
 
@@ -57,27 +58,38 @@ package struct RequestCost: Equatable, Sendable {
 
     /// The cost of a read-only transaction. It reads at a pinned revision, which other writes make an old one.
     package init(reading txn: TxnRequestView, in store: MVCCStore, maxSteps: Int) {
-        var txn = txn
         func pinned(_ operation: RequestOpView) -> RequestOpView {
-            guard case .range(var range) = operation, range.revision <= 0 else { return operation }
-            range.revision = store.currentRevision
-            return .range(range)
+            switch operation {
+            case .range(var range) where range.revision <= 0:
+                range.revision = store.currentRevision
+                return .range(range)
+            case .txn(var txn):
+                txn.success = txn.success.map(pinned)
+                txn.failure = txn.failure.map(pinned)
+                return .txn(txn)
+            default: return operation
+            }
         }
-        txn.success = txn.success.map(pinned)
-        txn.failure = txn.failure.map(pinned)
-        add(txn, store, maxSteps)
+        add(pinned(.txn(txn)), store, maxSteps)
     }
 
     private mutating func add(_ txn: TxnRequestView, _ store: MVCCStore, _ maxSteps: Int) {
         for compare in txn.compare where limited.steps <= maxSteps {
             limited.steps += store.steps(of: compare, maxSteps: maxSteps - limited.steps)
         }
-        // As in etcd, only the larger branch counts towards the quota.
-        let before = quotaBytes
+        let isNested = exchange(&isInTransaction, with: true)
+        let before = (limited: limited, quotaBytes: quotaBytes)
         for operation in txn.success where limited.steps <= maxSteps { add(operation, store, maxSteps) }
-        let afterSuccess = exchange(&quotaBytes, with: before)
+        let afterSuccess = (limited: limited, quotaBytes: quotaBytes)
+        // As in etcd, only the larger branch counts towards the quota.
+        quotaBytes = before.quotaBytes
+        // The work of nested branches adds up. Otherwise the estimate itself could take `maxSteps` for each of thousands.
+        if !isNested { limited = before.limited }
         for operation in txn.failure where limited.steps <= maxSteps { add(operation, store, maxSteps) }
-        quotaBytes = max(quotaBytes, afterSuccess)
+        quotaBytes = max(quotaBytes, afterSuccess.quotaBytes)
+        limited.steps = max(limited.steps, afterSuccess.limited.steps)
+        limited.responseBytes = max(limited.responseBytes, afterSuccess.limited.responseBytes)
+        if isNested { limited.steps += (limited.responseBytes - before.limited.responseBytes) / Self.movedBytesPerStep }
     }
 
     private mutating func add(_ operation: RequestOpView, _ store: MVCCStore, _ maxSteps: Int) {
@@ -102,6 +114,8 @@ package struct RequestCost: Equatable, Sendable {
         if put.prevKV { limited.responseBytes += bytes }
     }
 
+    /// Each level of nesting moves its response once, to put the length before it.
+    private static let movedBytesPerStep = 256
     private static let rewriteFactor = 4
     private static let minRewriteSteps = 16_384
 

@@ -27,10 +27,21 @@ extension ByteWriter {
     /// Begins the response to a range of a transaction, up to its first key.
     ///
     /// - Parameter length: the bytes of the fields that follow the header.
-    package mutating func beginRangeResponse(revision: Int64, length: Int) {
+    mutating func beginRangeResponse(revision: Int64, length: Int) {
         let header = ByteWriter.encode { $0.innerHeader(revision: revision) }
         responsePrefix(field: ResponseField.range, length: header.count + length)
         raw(header)
+    }
+
+    /// Begins the response to a nested transaction, up to its first inner response.
+    ///
+    /// - Parameter length: the bytes of its inner responses.
+    mutating func beginTxnResponse(succeeded: Bool, length: Int) {
+        var head = ByteWriter()
+        head.emptyHeader()
+        head.bool(2, succeeded)
+        responsePrefix(field: ResponseField.txn, length: head.count + length)
+        raw(head.bytes)
     }
 
     private mutating func responsePrefix(field: UInt32, length: Int) {

@@ -14,7 +14,7 @@ package struct APIOptions: Sendable {
     /// Operations of one transaction (`limits.max-txn-ops`).
     package var maxTxnOps = 128
     /// The work of a transaction that writes (`limits.max-txn-steps`).
-    package var maxTxnSteps = 500_000
+    package var maxTxnSteps = 750_000
     /// `fairness.prefix-weights`
     package var prefixWeights: [String: Double] = [:]
     /// The shortest TTL of a lease. A request for less gets this TTL (etcd: 1.5 election timeouts, rounded up).

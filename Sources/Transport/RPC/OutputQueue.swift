@@ -10,6 +10,9 @@ import NIOCore
 ///     buffer   [ prefix small prefix ][ prefix head ][ prefix small ]
 ///     segments [ buffered, block     ][ buffered, block ]  uncovered
 struct OutputQueue: ~Copyable {
+    /// The first byte of a prefix. Only the queue for a ``CallTransport`` gives each part of a message a prefix of its own.
+    enum Flag: UInt8 { case message, part, lastPart }
+
     private struct Segment {
         /// Bytes of the buffer that come before the block and have not been taken.
         var buffered: Int
@@ -56,8 +59,8 @@ struct OutputQueue: ~Copyable {
     }
 
     /// Queues the prefix of a message whose `length` bytes follow in parts.
-    mutating func beginMessage(length: Int) {
-        appendPrefix(length, start: UnsafeRawBufferPointer(start: nil, count: 0))
+    mutating func beginMessage(length: Int, flag: Flag = .message) {
+        appendPrefix(length, flag: flag, start: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
     /// Queues a part of a message. It is retained, not copied.
@@ -101,10 +104,10 @@ struct OutputQueue: ~Copyable {
 
     /// Queues the prefix of a message of `length` bytes, and its first bytes.
     @inline(__always)
-    private mutating func appendPrefix(_ length: Int, start: UnsafeRawBufferPointer) {
+    private mutating func appendPrefix(_ length: Int, flag: Flag = .message, start: UnsafeRawBufferPointer) {
         precondition(length <= Int(UInt32.max), "message of \(length) bytes")
         let place = extend(by: 5 + start.count)
-        place.storeBytes(of: 0, as: UInt8.self)
+        place.storeBytes(of: flag.rawValue, as: UInt8.self)
         place.storeBytes(of: UInt32(truncatingIfNeeded: length).bigEndian, toByteOffset: 1, as: UInt32.self)
         if let source = start.baseAddress { (place + 5).copyMemory(from: source, byteCount: start.count) }
     }

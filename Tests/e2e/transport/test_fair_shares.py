@@ -135,13 +135,13 @@ def test_a_sort_that_would_not_fit_is_rejected(noisy):
     assert "limits.memory" in failure(noisy.prefix, LARGE, sort_order="ASCEND", sort_target="VALUE")[1]
 
 
-def test_a_sort_of_deleted_keys_and_a_watch_of_their_values_would_not_fit_either(noisy):
+def test_a_sort_of_deleted_keys_would_not_fit_either_but_a_watch_gets_their_values(noisy):
     fill(noisy, b"/gone/", 60, MEGABYTE[:100_000])
     deleted = noisy.delete(b"/gone/", prefix_end(b"/gone/")).header.revision
     assert "limits.memory" in failure(noisy.prefix, b"/gone/", revision=deleted - 1, sort_order="ASCEND", sort_target="VALUE")[1]
     with noisy.watch() as stream:
         stream.open(b"/gone/", prefix_end(b"/gone/"), start_revision=deleted, prev_kv=True)
-        assert "watch without prev_kv" in stream.next().cancel_reason
+        assert [len(event.prev_kv.value) for event in stream.next(PATIENCE).events] == [100_000] * 60
 
 
 def test_the_client_whose_watchers_fill_their_memory_is_rejected_and_the_others_are_not(noisy, steady):

@@ -132,16 +132,16 @@ def test_garbled_requests(client):
 
 
 @pytest.mark.moonraft
-def test_transactions_nested_beyond_the_limit(client):
-    """64 levels are allowed."""
+@pytest.mark.parametrize("levels, innermost", [(128, b""), (64, b"\x12\x05\x12\x03\x0a\x01k")], ids=["read-only", "a put"])
+def test_transactions_nested_beyond_the_limit(client, levels, innermost):
     def nested(depth):
-        payload = b""
+        payload = innermost
         for _ in range(depth):
             op = b"\x22" + varint(len(payload)) + payload          # RequestOp.request_txn
             payload = b"\x12" + varint(len(op)) + op               # TxnRequest.success
         return payload
-    client.raw("/etcdserverpb.KV/Txn", nested(60))
-    assert failure(client.raw, "/etcdserverpb.KV/Txn", nested(70))[0] in ("INVALID_ARGUMENT", "INTERNAL")
+    client.raw("/etcdserverpb.KV/Txn", nested(levels))
+    assert failure(client.raw, "/etcdserverpb.KV/Txn", nested(levels + 1))[0] in ("INVALID_ARGUMENT", "INTERNAL")
 
 
 def test_wide_transactions(client, prefix):

@@ -50,7 +50,7 @@ package struct RequestCommand {
             let position = path.dropFirst().first.flatMap { Int($0) }
             if op.kind == .compare && path.count <= 2 {
                 txn.compare.append(compare(op))
-            } else if let position, (0...lastPosition).contains(position), depth + 1 < maxTxnNesting {
+            } else if let position, (0...lastPosition).contains(position), depth + 1 < maxWritingTxnNesting {
                 if path.first == "failure" {
                     failure[position, default: []].append((path.dropFirst(2), op))
                 } else {

@@ -14,6 +14,7 @@ final class GatewayCall: CallTransport {
     /// Without this header, nginx holds events back until its buffer is full.
     private static let streamHeaders = jsonHeaders + [("X-Accel-Buffering", "no")]
     private static let responseHeaders = jsonHeaders + [("Grpc-Metadata-Content-Type", "application/grpc")]
+    private static let resultPrefix = Array(#"{"result":"#.utf8)
 
     private let transport: Transport
     private let route: GatewayRoute
@@ -21,7 +22,7 @@ final class GatewayCall: CallTransport {
     private let begin: (GatewayCall) -> ServerCall?
     /// The response of a unary call, until the call ends.
     private var response: [UInt8] = []
-    /// Set once a response arrives in parts.
+    /// Set while a response arrives in parts.
     private var parts: PartialJSON?
     private var call: ServerCall?
     private var hasBegun = false
@@ -138,7 +139,7 @@ final class GatewayCall: CallTransport {
         switch transport {
         // Flow control does not apply to a response that is sent as a whole.
         case .http(let responder): !(route.isStream || hasSent) || responder.isWritable
-        case .webSocket(let webSocket): !route.isStream || webSocket.isWritable
+        case .webSocket(let webSocket): !(route.isStream || hasSent) || webSocket.isWritable
         }
     }
 
@@ -146,34 +147,33 @@ final class GatewayCall: CallTransport {
         if hasEnded { return }
         do {
             let json = try route.json(ofResponse: message)
-            if route.isStream { send(line: Array(#"{"result":"#.utf8) + json + "}".utf8) } else { response = json }
+            if route.isStream { send(json: Self.resultPrefix + json + "}".utf8) } else { response = json }
         } catch {
             end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
         }
     }
 
-    var takesParts: Bool { if case .http = transport { true } else { false } }
-
-    func send(part: UnsafeRawBufferPointer) {
-        guard !hasEnded, case .http(let responder) = transport else { return }
-        if !hasSent {
-            responder.begin(200, headers: Self.responseHeaders)
-            parts = PartialJSON(route.method == .txn ? .txn : .range)
-            hasSent = true
-        }
+    func send(part: UnsafeRawBufferPointer, isLast: Bool) {
+        if hasEnded { return }
+        var json = parts == nil && route.isStream ? Self.resultPrefix : []
+        var converter = parts ?? PartialJSON(route.method == .watch ? .watch : route.method == .txn ? .txn : .range)
         do {
-            responder.write(try parts?.convert(part) ?? [])
+            json += try converter.convert(part)
         } catch {
-            end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
+            return end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
         }
+        if isLast { json += converter.finish() + (route.isStream ? "}" : "").utf8 }
+        parts = isLast ? nil : converter
+        send(json: json, isLast: isLast)
     }
 
-    private func send(line: [UInt8]) {
+    /// - Parameter isLast: whether a message ends with these bytes.
+    private func send(json: [UInt8], isLast: Bool = true) {
         switch transport {
         case .http(let responder):
-            if !hasSent { responder.begin(200, headers: Self.streamHeaders) }
-            responder.write(line + "\n".utf8)
-        case .webSocket(let webSocket): webSocket.send(text: line)
+            if !hasSent { responder.begin(200, headers: route.isStream ? Self.streamHeaders : Self.responseHeaders) }
+            responder.write(isLast && route.isStream ? json + "\n".utf8 : json)
+        case .webSocket(let webSocket): webSocket.send(text: json, isLast: isLast)
         }
         hasSent = true
     }
@@ -195,16 +195,17 @@ final class GatewayCall: CallTransport {
             responder.onWritable = nil
             if hasSent {
                 // After an error, a response in parts stays incomplete, so no client can take it for a result.
-                if let error { send(line: error) } else if let end = parts?.finish() { responder.write(end) }
+                if let error { send(json: error) }
                 return responder.end()
             }
             var headers = status.code == .ok && !route.isStream ? Self.responseHeaders : Self.jsonHeaders
             if !trailers.isEmpty { headers += trailers.map { ("Grpc-Trailer-\($0)", $1) } }
             responder.respond(status.httpStatus, headers: headers, body: error ?? response)
         case .webSocket(let webSocket):
+            if parts != nil { return webSocket.close(.goingAway) }
             if let error {
-                send(line: error)
-            } else if !route.isStream {
+                send(json: error)
+            } else if !route.isStream, !hasSent {
                 webSocket.send(text: response)
             }
             webSocket.close()

@@ -9,8 +9,8 @@ struct PartialJSON {
     /// How the fields of a message are converted.
     final class Shape: Sendable {
         enum Field {
-            /// A message that may continue in the next part.
-            case open(Shape, isRepeated: Bool)
+            /// A message that may continue in the next part. Its shape is a function, because a transaction can contain another.
+            case open(@Sendable () -> Shape, isRepeated: Bool)
             /// An element of a repeated field, which is complete.
             case element(any Message.Type)
         }
@@ -25,9 +25,15 @@ struct PartialJSON {
         }
 
         static let range = Shape(Etcdserverpb_RangeResponse.self, [2: ("kvs", .element(Mvccpb_KeyValue.self))])
-        private static let operation = Shape(
-            Etcdserverpb_ResponseOp.self, [1: ("response_range", .open(range, isRepeated: false))])
-        static let txn = Shape(Etcdserverpb_TxnResponse.self, [3: ("responses", .open(operation, isRepeated: true))])
+        private static let operation: Shape = Shape(
+            Etcdserverpb_ResponseOp.self,
+            [
+                1: ("response_range", .open({ .range }, isRepeated: false)),
+                4: ("response_txn", .open({ .txn }, isRepeated: false)),
+            ])
+        static let txn: Shape = Shape(
+            Etcdserverpb_TxnResponse.self, [3: ("responses", .open({ .operation }, isRepeated: true))])
+        static let watch = Shape(Etcdserverpb_WatchResponse.self, [11: ("events", .element(Mvccpb_Event.self))])
     }
 
     private struct OpenObject {
@@ -60,7 +66,7 @@ struct PartialJSON {
                 let length = Int(clamping: try reader.varint())
                 begin(name, array: isRepeated ? tag.field : nil)
                 output += "{".utf8
-                objects.append(OpenObject(shape: inner, end: offset + part.count - reader.remainingCount + length))
+                objects.append(OpenObject(shape: inner(), end: offset + part.count - reader.remainingCount + length))
             case (let name, .element(let type))?:
                 begin(name, array: tag.field)
                 output += try json(type, try reader.slice(tag)[...])

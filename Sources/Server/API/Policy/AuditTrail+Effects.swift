@@ -36,9 +36,6 @@ extension AuditTrail {
     /// - Parameter response: the fields of its TxnResponse.
     func ran(_ response: UnsafeRawBufferPointer) { (try? TxnEffects(response))?.mark(&record) }
 
-    /// The same for a read-only transaction, which has no nested ones.
-    func ran(succeeded: Bool) { ByteWriter.encode { $0.bool(2, succeeded) }.withUnsafeBytes(ran) }
-
     /// Records the lease of a grant, which the member may have chosen.
     func name(lease: Int64) { record.request.lease = lease }
 

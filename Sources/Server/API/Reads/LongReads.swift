@@ -6,7 +6,6 @@ import MoonraftBase
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
-import MoonraftReplica
 import NIOCore
 
 /// The reads of one event loop that run on the range thread. Confined to that loop.
@@ -106,6 +105,15 @@ final class LongReads {
         startNext(of: flow)
     }
 
+    /// Continues a read from its `then`. It keeps its place, so only a few reads of a flow hold memory before they respond.
+    func resume<Value>(
+        _ call: ServerCall, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
+        then: @escaping (Result<Value, RPCStatus>) -> Void
+    ) {
+        guard call.isOpen else { return then(.failure(.abandoned)) }
+        run(work, in: call.flow, since: context.loop.now, then: then)
+    }
+
     func abandon(_ ticket: Ticket) {
         guard ticket.start.take() != nil else { return }
         let line = ticket.line
@@ -165,54 +173,5 @@ final class LongReads {
             lane.underWay -= 1
             startNext(of: flow)
         }
-    }
-}
-
-extension LongReads {
-    /// Serves a range or a read-only transaction.
-    func respond(to request: Request, _ method: Method, _ message: [UInt8]) {
-        let call = request.call
-        let queuedAt = context.loop.now
-        let inParts = call.takesParts
-        let waiting = WaitingRead(self)
-        call.handler = waiting
-        waiting.ticket = add(call) { [context] store, reader in
-            let begun = NIODeadline.now()
-            return (try RangeResponse(to: method, message, inParts: inParts, context, store, reader), begun)
-        } then: { [self] outcome in
-            waiting.ticket = nil
-            let response = try? outcome.get().0
-            let begun = (try? outcome.get().1) ?? queuedAt
-            var about: SlowRequest {
-                var about = message.withUnsafeBytes { method == .txn ? SlowRequest(txn: $0) : SlowRequest(range: $0) }
-                about.keys = response?.keyCount
-                about.responseBytes = response?.length ?? 0
-                about.steps.confirm = Duration(begun - call.arrivedAt)
-                about.steps.read = Duration(context.loop.now - begun)
-                return about
-            }
-            do {
-                let response = try outcome.get().0
-                try message.withUnsafeBytes { try request.checkRead(method, $0) }
-                if method == .txn { request.trail?.ran(succeeded: response.succeeded) }
-                request.respond(about: about) { RangeResponseSender.send(response, to: call, self) }
-            } catch {
-                request.reject(RPCStatus(error), about: about)
-            }
-        }
-    }
-}
-
-/// Notices that a call ends before its read has begun.
-private final class WaitingRead: CallHandler {
-    var ticket: LongReads.Ticket?
-    private unowned let reads: LongReads
-
-    init(_ reads: LongReads) { self.reads = reads }
-
-    func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
-
-    func closed(_ call: ServerCall) {
-        if let ticket = ticket.take() { reads.abandon(ticket) }
     }
 }

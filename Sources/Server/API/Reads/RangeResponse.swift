@@ -6,125 +6,102 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
-import MoonraftStateMachine
 import NIOCore
 
 /// The part of a response that has not been read yet. One thread at a time may use it.
 final class UnreadResponse {
-    /// The keys of one range, between the bytes that are known already.
+    /// A range whose length is known, and the bytes that follow it in the response.
     struct Section {
-        var head: [UInt8] = []
         let cursor: RangeCursor
-        let result: RangeResult
+        let keyCount: Int64
+        /// The size of the keys that the cursor has not read yet.
+        private let keyBytes: Int
+        var tail: [UInt8]
+
+        var length: Int { keyBytes + tail.count }
+
+        init(measuring cursor: RangeCursor, _ context: LoopContext, _ reader: RecordReader) throws(MVCCError) {
+            // Damage can be reported properly only before the response begins. So a repeated call gets its error.
+            let isDamaged = context.status.isDamaged.load(ordering: .relaxed)
+            let (bytes, result) = try cursor.measure(reader: reader, verifiesRecords: isDamaged)
+            self.cursor = cursor
+            keyCount = result.count
+            keyBytes = bytes
+            tail = ByteWriter.encode(result.appendEnd)
+        }
     }
+
+    /// The approximate memory of a section with its cursor.
+    private static let sectionBytes = 512
 
     private var sections: Deque<Section>
     /// The lowest revision that is pinned.
     let revision: Int64
+    /// The most memory that it needs. Only one of its ranges sorts at a time.
+    let heldBytes: Int
+    /// Its size and the keys in its ranges, before the first read.
+    let length: Int
+    let keyCount: Int64
 
     init(_ sections: [Section]) {
         self.sections = Deque(sections)
         revision = sections.map(\.cursor.revision).min() ?? .max
+        length = sections.reduce(0) { $0 + $1.length }
+        keyCount = sections.reduce(0) { $0 + $1.keyCount }
+        heldBytes = sections.count * Self.sectionBytes + (sections.map(\.cursor.memoryBytes).max() ?? 0)
     }
 
     var isAtEnd: Bool { sections.isEmpty }
 
-    /// Appends the next fields, until `writer` holds `bytes` bytes or the response ends.
+    /// Appends the next fields, until `writer` holds `bytes` bytes, the quantum is over or the response ends.
     func read(upTo bytes: Int, reader: RecordReader, into writer: inout ByteWriter) throws(MVCCError) {
+        let end = NIODeadline.now() + RangeResponse.quantum
         while writer.count < bytes, let section = sections.first {
-            writer.raw(exchange(&sections[0].head, with: []))
             try section.cursor.read(upTo: bytes, reader: reader, into: &writer)
             guard section.cursor.isAtEnd else { return }
-            section.result.appendEnd(to: &writer)
+            writer.raw(section.tail)
             sections.removeFirst()
+            if NIODeadline.now() >= end { return }
         }
     }
 }
 
-/// The response to a range or a read-only transaction. Its length is known, and its first part has been read.
+/// The response to a range or a read-only transaction. Its length is known, and its first part has been read. Make it on the range
+/// thread.
 struct RangeResponse {
     /// Large enough to make the change of threads cheap, and small enough to stay in the processor's cache.
     static let partBytes = 512 << 10
+    /// After this time, a transaction lets other reads run before its next comparison or range.
+    static let quantum = TimeAmount.milliseconds(10)
 
     /// The header, and the first keys. Without a `rest`, it is the whole message.
-    private(set) var start: [UInt8] = []
-    private(set) var rest: UnreadResponse?
-    private(set) var length = 0
+    let start: [UInt8]
+    let rest: UnreadResponse?
+    let length: Int
     /// The keys in its ranges.
-    private(set) var keyCount: Int64 = 0
-    /// Whether the comparisons of a transaction hold.
-    private(set) var succeeded = true
-    /// The most memory in which one of its ranges sorts.
-    private(set) var sortBytes = 0
+    let keyCount: Int64
 
-    /// Begins to read. Call it on the range thread.
-    ///
-    /// - Parameter inParts: whether the call can take a response in parts.
-    init(
-        to method: Method, _ message: [UInt8], inParts: Bool, _ context: LoopContext, _ store: MVCCStore,
-        _ reader: RecordReader
-    ) throws {
+    init(toRange message: [UInt8], _ context: LoopContext, _ store: MVCCStore, _ reader: RecordReader) throws {
+        let cursor = try message.withUnsafeBytes { try RangeCursor(RangeQuery(try RangeRequestView($0)), in: store) }
         var writer = ByteWriter()
-        let options = context.options
-        let sections = try message.withUnsafeBytes { message in
-            method == .txn
-                ? try open(try TxnRequestView(message), context, store, reader, &writer)
-                : [try open(try RangeRequestView(message), context, store, reader, &writer)]
-        }
-        length += writer.count
-        guard length <= options.maxResponseBytes else { throw RPCStatus.tooLarge(length, options.maxResponseBytes) }
-        if !inParts {
-            guard length <= options.maxBuiltResponseBytes else {
-                throw RPCStatus.responseBeyondMemory(options.maxBuiltResponseBytes)
-            }
-            writer.bytes.reserveCapacity(length)
-        }
-        let unread = UnreadResponse(sections)
-        // A range that has just filled the first part may lack only its last fields.
-        try unread.read(upTo: inParts ? max(Self.partBytes, writer.count + 1) : .max, reader: reader, into: &writer)
-        if !unread.isAtEnd { rest = unread }
-        start = writer.bytes
-    }
-
-    private mutating func open(
-        _ range: RangeRequestView, _ context: LoopContext, _ store: MVCCStore, _ reader: RecordReader,
-        _ writer: inout ByteWriter
-    ) throws -> UnreadResponse.Section {
-        let cursor = try RangeCursor(RangeQuery(range), in: store)
         context.header.append(to: &writer, revision: cursor.storeRevision, term: context.term)
         // Reading comes first, so that measuring need not sort the keys too.
         try cursor.read(upTo: Self.partBytes, reader: reader, into: &writer)
-        return UnreadResponse.Section(cursor: cursor, result: try measure(cursor, context, reader).result)
+        try self.init(&writer, followedBy: UnreadResponse([.init(measuring: cursor, context, reader)]), context, reader)
     }
 
-    private mutating func open(
-        _ txn: TxnRequestView, _ context: LoopContext, _ store: MVCCStore, _ reader: RecordReader,
-        _ writer: inout ByteWriter
-    ) throws -> [UnreadResponse.Section] {
-        let branch = try TxnReader.open(txn, store: store, reader: reader)
-        succeeded = branch.succeeded
-        context.header.append(to: &writer, revision: branch.revision, term: context.term)
-        writer.bool(2, succeeded)
-        return try branch.ranges.map { cursor in
-            let (bytes, result) = try measure(cursor, context, reader)
-            let head = ByteWriter.encode { $0.beginRangeResponse(revision: branch.revision, length: bytes) }
-            length += head.count
-            return UnreadResponse.Section(head: head, cursor: cursor, result: result)
-        }
-    }
-
-    /// Adds what is left of a range to the length.
-    private mutating func measure(_ cursor: RangeCursor, _ context: LoopContext, _ reader: RecordReader) throws
-        -> (bytes: Int, result: RangeResult)
-    {
-        // Damage can be reported properly only before the response begins. So a repeated call gets its error.
-        let isDamaged = context.status.isDamaged.load(ordering: .relaxed)
-        let (keyBytes, result) = try cursor.measure(reader: reader, verifiesRecords: isDamaged)
-        let bytes = keyBytes + ByteWriter.encode(result.appendEnd).count
-        length += bytes
-        keyCount += result.count
-        sortBytes = max(sortBytes, cursor.memoryBytes)
-        return (bytes, result)
+    init(
+        _ writer: inout ByteWriter, followedBy unread: UnreadResponse, _ context: LoopContext,
+        _ reader: RecordReader
+    ) throws {
+        length = writer.count + unread.length
+        keyCount = unread.keyCount
+        let limit = context.options.maxResponseBytes
+        guard length <= limit else { throw RPCStatus.tooLarge(length, limit) }
+        // A range that has just filled the first part may lack only its last fields.
+        try unread.read(upTo: max(Self.partBytes, writer.count + 1), reader: reader, into: &writer)
+        rest = unread.isAtEnd ? nil : unread
+        start = writer.bytes
     }
 }
 
@@ -138,16 +115,11 @@ extension RangeResult {
 
 /// Sends the rest of a response as fast as the client reads it. Confined to its loop.
 final class RangeResponseSender: CallHandler {
-    private static let compactionCheckInterval = TimeAmount.seconds(1)
-
     private let context: LoopContext
     private let reads: LongReads
-    private let revision: Int64
     /// Nil while the range thread reads, and after the end.
     private var rest: UnreadResponse?
-    private var compactionCheck: Scheduled<Void>?
-    /// The time at which this response has delayed a compaction for too long.
-    private var compactionDeadline: NIODeadline?
+    private var pinTimeout: PinTimeout?
 
     /// Sends a response, or begins to.
     static func send(_ response: RangeResponse, to call: ServerCall, _ reads: LongReads) {
@@ -155,9 +127,11 @@ final class RangeResponseSender: CallHandler {
         guard call.isOpen else { return }
         let sender = RangeResponseSender(rest, reads)
         call.handler = sender
-        call.beginResponse(length: response.length, holding: response.sortBytes + RangeResponse.partBytes)
+        call.beginResponse(length: response.length, holding: rest.heldBytes + RangeResponse.partBytes)
         call.send(part: response.start)
-        sender.scheduleCompactionCheck(call)
+        sender.pinTimeout = PinTimeout(
+            call, method: "Range", reads.context, oldestRevision: { [revision = rest.revision] in revision },
+            release: { [weak sender] in sender?.rest = nil })
         sender.writable(call)
     }
 
@@ -165,7 +139,6 @@ final class RangeResponseSender: CallHandler {
         self.rest = rest
         self.reads = reads
         context = reads.context
-        revision = rest.revision
     }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
@@ -189,30 +162,7 @@ final class RangeResponseSender: CallHandler {
     }
 
     func closed(_ call: ServerCall) {
-        compactionCheck.take()?.cancel()
-        rest = nil
-    }
-
-    private func scheduleCompactionCheck(_ call: ServerCall) {
-        compactionCheck = context.loop.eventLoop.assumeIsolated().scheduleTask(in: Self.compactionCheckInterval) {
-            [self] in
-            // A call that was reset is not closed before its socket takes the reset.
-            guard call.isOpen else { return rest = nil }
-            scheduleCompactionCheck(call)
-            if context.node.store.compactRevision > revision { context.loop.batch { delayedCompaction(call) } }
-        }
-    }
-
-    /// A client that reads slowly must not keep old versions forever.
-    private func delayedCompaction(_ call: ServerCall) {
-        let now = context.loop.eventLoop.now
-        let timeout = TimeAmount(context.node.options.backend.readerTimeout)
-        let deadline = compactionDeadline ?? now + timeout
-        compactionDeadline = deadline
-        guard now >= deadline else { return }
-        let reason = "its client reads too slowly, and a compaction waits for it (storage.reader-timeout)"
-        context.node.report(.note(.warning, "a Range call of \(call.peer) was ended: \(reason)"))
-        call.finish(RPCStatus(.unavailable, "moonraft: \(reason)"))
+        pinTimeout = nil
         rest = nil
     }
 }

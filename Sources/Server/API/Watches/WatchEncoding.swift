@@ -1,6 +1,5 @@
 // Encodes watch responses. Each watcher gets its own head; watchers that want the same events share their encoding.
 
-import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 
@@ -68,26 +67,38 @@ struct EventEncodings {
     /// Returns nil if the variant wants none of the events.
     mutating func payload(
         _ variant: EventVariant, batch: EventBatch, events: [Int], context: LoopContext
-    ) throws(RPCStatus) -> EventPayload? {
+    ) throws(MVCCError) -> EventPayload? {
         if let known = made.first(where: { $0.variant == variant }) { return known.payload }
         let payload = try Self.encode(variant, batch, events, context)
         made.append((variant, payload))
         return payload
     }
 
+    /// - Parameter pinned: the revision of which the batch is a part, if it is a large one.
     static func encode(
-        _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext
-    ) throws(RPCStatus) -> EventPayload? {
+        _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext,
+        from pinned: PinnedRevision? = nil
+    ) throws(MVCCError) -> EventPayload? {
         if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {
             return EventPayload(shared: batch.bytes, ends: batch.events.map(\.field.upperBound))
         }
+        let bytes =
+            events.count == batch.events.count
+            ? batch.bytes.count : events.reduce(0) { $0 + batch.events[$1].field.count }
         // A previous value is usually about as long as the new one.
-        var writer = ByteWriter(capacity: (variant.withPrevious ? batch.bytes.count * 9 / 4 : batch.bytes.count) + 16)
+        var writer = ByteWriter(capacity: (variant.withPrevious ? bytes * 9 / 4 : bytes) + 16)
         var ends: [Int] = []
         for position in events {
             let event = batch.events[position]
             guard variant.wants(event) else { continue }
-            let previous = variant.withPrevious ? try previousRecord(of: event, in: batch, context) : nil
+            let previous: [UInt8]? =
+                if !variant.withPrevious {
+                    nil
+                } else if let pinned {
+                    try pinned.previousRecord(of: event, reader: context.reader)
+                } else {
+                    try context.node.store.previousRecord(of: event, at: batch.revision, reader: context.reader)
+                }
             if let previous {
                 let type: Int64 = event.isDelete ? 1 : 0
                 writer.tag(11, 2)
@@ -100,28 +111,8 @@ struct EventEncodings {
                 batch.with(event.field) { writer.raw($0) }
             }
             ends.append(writer.count)
-            // The previous values of a large delete can be the whole database.
-            let limit = context.options.maxBuiltResponseBytes
-            if writer.count > batch.bytes.count + limit { throw .previousValuesBeyondMemory(limit) }
         }
         if ends.isEmpty { return nil }
         return EventPayload(shared: writer.bytes, ends: ends)
-    }
-
-    private static func previousRecord(of event: EventRecord, in batch: EventBatch, _ context: LoopContext)
-        throws(RPCStatus) -> [UInt8]?
-    {
-        do {
-            return try context.node.store.previousRecord(of: event, at: batch.revision, reader: context.reader)
-        } catch {
-            throw RPCStatus(error)
-        }
-    }
-}
-
-extension RPCStatus {
-    fileprivate static func previousValuesBeyondMemory(_ limit: Int) -> RPCStatus {
-        tooCostly(
-            "the previous values of one revision need more than \(limit) bytes (limits.memory); watch without prev_kv")
     }
 }

@@ -5,7 +5,10 @@
 // events.
 //
 // Watchers that start at an old revision, or whose client did not read, catch up from history in limited steps and then
-// join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
+// join the others (WatchCatchUp). A large revision is never encoded as a whole: the hub only finds its watchers, and their streams
+// read it from the store in parts (LargeRevisionSender).
+//
+// Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
 import DequeModule
 import FoundationEssentials
@@ -22,12 +25,8 @@ final class WatchHub {
     private let context: LoopContext
     private let access: AccessControl
     private let all = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
-    /// The unsynced watchers once more, so that a step through history does not visit the others.
-    private let behind = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
-    private var behindEntries: [ObjectIdentifier: (watcher: Watcher, token: WatcherToken)] = [:]
+    private lazy var catchUp = WatchCatchUp(self, context)
     private var memory: MemoryShares
-    /// Stalled watchers whose streams have become writable.
-    private var resuming: Deque<Watcher> = []
     private var syncedCount = 0
     /// The watchers that ask for previous values.
     private var previousCount = 0
@@ -35,12 +34,11 @@ final class WatchHub {
     private var loadedItems = 0
     private var subscriber: EventSubscriber?
     private var isActive = false
-    private var isPassScheduled = false
-    /// The client whose watchers were first in the last step through history.
-    private var lastCaughtUp = ""
 
     private enum BacklogItem {
         case event(NodeEvent)
+        /// It is the first item until it is complete.
+        case scan(LargeRevisionScan)
         case gap(ClosedRange<Int64>)
         case waiter(() -> Void)
     }
@@ -57,23 +55,14 @@ final class WatchHub {
     /// Watchers in any state.
     var watcherCount: Int { all.watcherCount }
     private(set) var eventsSent: UInt64 = 0
-    private var groups: [(group: WatcherGroup<Watcher>, events: [Int])] = []
+    private var matches = BatchMatches()
 
-    /// The maximum number of events to read from history in one step, before the loop does other work.
-    private static let eventsPerPass = 1_000
-    /// With their previous values, the events of a step must fit into a stream that has just become writable. The rest would be
-    /// read again.
-    private static let bytesPerPass = 256 << 10
-    /// The previous values of further events of one revision are read one after the other.
-    private static let maxLoadedPerRevision = 4 * RecordLoader.maxKeys
-    /// A step through history may wait for its events, and for their previous values.
-    private static let maxWaitsPerPass = 2
-    private static let resumedPerPass = 500
     /// The approximate memory of a watcher without its keys.
     private static let watcherBytes = 256
     private static let deliveryQuantum = TimeAmount.milliseconds(2)
-    /// A revision can match thousands of overlapping ranges. About this many pairs of both are merged at a time.
-    private static let maxCollectedMatches = 20_000
+    /// A revision is large if it has more events, or more bytes with its previous values.
+    static let maxBatchEvents = 2_048
+    static let maxBatchBytes = 4 << 20
 
     init(_ context: LoopContext, _ access: AccessControl) {
         self.context = context
@@ -91,6 +80,14 @@ final class WatchHub {
             notify: { loop.eventLoop.execute { loop.batch { wake.body(()) } } })
         self.subscriber = subscriber
         context.node.bus.add(subscriber)
+    }
+
+    var needsPreviousValues: Bool { previousCount > 0 }
+
+    /// The largest revision that is encoded at once.
+    var batchLimit: BatchLimit {
+        BatchLimit(
+            maxEvents: Self.maxBatchEvents, maxBytes: Self.maxBatchBytes, countsPreviousValues: needsPreviousValues)
     }
 
     /// Watchers that have not received all events yet.
@@ -137,6 +134,7 @@ final class WatchHub {
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
         }
+        if case .scan(let scan) = backlog.first { scan.exclude(watcher) }
         // A change may have been published between the response to the client and the start of the subscription. The
         // watcher then reads it from history.
         move(watcher, to: watcher.nextRevision > deliveredRevision ? .synced : .unsynced)
@@ -155,21 +153,7 @@ final class WatchHub {
     }
 
     /// Called when a stream is writable again, with its stalled watchers.
-    func resume(_ stalled: [Watcher]) {
-        resuming += stalled
-        if hasPassWork { schedulePass() }
-    }
-
-    private var hasPassWork: Bool { !behindEntries.isEmpty || !resuming.isEmpty }
-
-    /// Lets some of the stalled watchers catch up. If all did at once, a step would visit all, and most would stall again.
-    private func resumeSome() {
-        for _ in 0..<Self.resumedPerPass {
-            guard let watcher = resuming.popFirst() else { return resuming = [] }
-            guard watcher.state == .stalled else { continue }
-            if watcher.stream.takesEvents() { move(watcher, to: .unsynced) } else { watcher.stream.stalled(watcher) }
-        }
-    }
+    func resume(_ stalled: [Watcher]) { catchUp.resume(stalled) }
 
     private func activate() {
         guard !isActive, let subscriber else { return }
@@ -184,21 +168,18 @@ final class WatchHub {
     }
 
     /// The group that holds the watcher's range; nil after its removal.
-    private func group(of watcher: Watcher) -> WatcherGroup<Watcher>? { watcher.token.flatMap(all.group) }
+    func group(of watcher: Watcher) -> WatcherGroup<Watcher>? { watcher.token.flatMap(all.group) }
 
-    private func move(_ watcher: Watcher, to state: Watcher.State) {
+    func move(_ watcher: Watcher, to state: Watcher.State) {
         guard let range = group(of: watcher) else { return }
         if watcher.state == .synced { syncedCount -= 1 }
-        if let entry = behindEntries.removeValue(forKey: ObjectIdentifier(watcher)) { behind.remove(entry.token) }
+        if watcher.state == .unsynced { catchUp.remove(watcher) }
         watcher.state = state
         switch state {
         case .synced: syncedCount += 1
-        case .unsynced:
-            let token = behind.add(key: range.key, rangeEnd: range.rangeEnd, watcher)
-            behindEntries[ObjectIdentifier(watcher)] = (watcher, token)
-            schedulePass()
+        case .unsynced: catchUp.add(watcher, of: range)
         case .stalled: watcher.stream.stalled(watcher)
-        case .detached: break
+        case .streaming, .detached: break
         }
     }
 
@@ -218,7 +199,7 @@ final class WatchHub {
         let eventLoop = context.loop.eventLoop
         let end = eventLoop.now + Self.deliveryQuantum
         while let item = backlog.popFirst() ?? takeEvents() {
-            if loadedItems == 0, previousCount > 0, context.reader.isCold, !loadPreviousValues(from: item) { return }
+            if loadedItems == 0, needsPreviousValues, context.reader.isCold, !loadPreviousValues(from: item) { return }
             loadedItems = max(0, loadedItems - 1)
             handle(item)
             guard backlog.isEmpty || eventLoop.now < end else {
@@ -234,19 +215,13 @@ final class WatchHub {
         var revisions: [Revision] = []
         for next in [item] + backlog.prefix(RecordLoader.maxKeys) where revisions.count < RecordLoader.maxKeys {
             loadedItems += 1
-            if case .event(.revision(let batch)) = next { revisions += previousRecords(in: batch, watchedIn: all) }
+            if case .event(.revision(let batch)) = next { revisions += batch.previousRecords(watchedIn: all) }
         }
         let request = { [loader = context.loader] in loader.request(revisions) }
         if request() { return true }
         backlog.prepend(item)
         context.loader.wait(until: request) { [weak self] in self?.deliverBacklog() }
         return false
-    }
-
-    private func previousRecords(in batch: EventBatch, watchedIn index: WatcherIndex<Watcher>) -> [Revision] {
-        batch.events.prefix(Self.maxLoadedPerRevision).compactMap {
-            batch.with($0.key, index.matches) ? $0.previous : nil
-        }
     }
 
     /// Fills the backlog, and returns its first item. Until then the events stay in the subscriber's queue, which is bounded.
@@ -263,12 +238,14 @@ final class WatchHub {
     private func handle(_ item: BacklogItem) {
         switch item {
         case .event(.revision(let batch)):
+            guard batchLimit.allows(batch) else { return beginScan(of: batch) }
             deliver(batch)
             deliveredRevision = max(deliveredRevision, batch.revision)
         case .event(.auth):
             // This event precedes all later changes, so a watcher that lost its permission receives none of them.
             for watcher in all.watchers { endIfRejected(watcher) }
         case .event: break
+        case .scan(let scan): advance(scan)
         case .gap(let gap):
             // The queue was full. The missing events are in the store, so the watchers catch up from there.
             for watcher in all.watchers where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
@@ -291,26 +268,23 @@ final class WatchHub {
         }
     }
 
-    /// Ends the stream of a watcher that needs a damaged record. A client can resume it on another member. A watcher that
-    /// needs too much memory would fail there too, so it is cancelled alone.
-    private func fail(_ watcher: Watcher, _ error: RPCStatus) {
-        let stream = watcher.stream
-        if error.reason == .tooCostly { return stream.cancel(watcher, error) }
+    /// Ends the stream of a watcher that needs a damaged record. A client can resume it on another member.
+    func fail(_ watcher: Watcher, _ error: MVCCError) {
         remove(watcher)
-        stream.fail(context.shown(error))
+        watcher.stream.fail(context.shown(RPCStatus(error)))
     }
 
     private func deliver(_ batch: EventBatch) {
-        collectGroups(batch, all)
-        if groups.isEmpty { return }
+        matches.collect(batch, in: all)
+        if matches.groups.isEmpty { return }
         var head = BatchHead(context, revision: batch.revision)
-        for (group, events) in groups {
+        for (group, events) in matches.groups {
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             var encodings = EventEncodings()
             for watcher in watchers where watcher.state == .synced && watcher.nextRevision <= batch.revision {
                 let payload: EventPayload?
-                do throws(RPCStatus) {
+                do throws(MVCCError) {
                     payload = try encodings.payload(watcher.variant, batch: batch, events: events, context: context)
                 } catch {
                     fail(watcher, error)
@@ -320,11 +294,11 @@ final class WatchHub {
                 watcher.nextRevision = batch.revision + 1
             }
         }
-        groups.removeAll(keepingCapacity: true)
+        matches.removeAll()
     }
 
     /// Sends a response, or stalls the watcher if its stream takes no more. It has received all events before `revision`.
-    @inline(__always) private func offer(
+    @inline(__always) func offer(
         _ payload: EventPayload, _ head: inout BatchHead, startingAt revision: Int64, to watcher: Watcher
     ) -> Bool {
         guard watcher.stream.offer(watcher, &head, payload) else {
@@ -336,166 +310,40 @@ final class WatchHub {
         return true
     }
 
-    /// Finds the groups that match a batch, each with the positions of its events.
-    private func collectGroups(_ batch: EventBatch, _ index: WatcherIndex<Watcher>) {
-        groups.removeAll(keepingCapacity: true)
-        for (position, event) in batch.events.enumerated() {
-            batch.with(event.key) { key in
-                index.forEachGroup(matching: key) { group in
-                    if group.mark < groups.count, groups[group.mark].group === group {
-                        groups[group.mark].events.append(position)
-                    } else {
-                        group.mark = groups.count
-                        groups.append((group, [position]))
-                    }
-                }
-            }
+    // MARK: Large revisions
+
+    /// Later events wait in the backlog for the scan, but not for the clients.
+    private func beginScan(of batch: EventBatch) {
+        if let source = try? PinnedRevision(batch.revision, in: context.node.store) {
+            return backlog.prepend(.scan(LargeRevisionScan(source, for: all)))
         }
+        // A compaction was quicker. Only the batch still has the events, and there are no previous values.
+        deliver(batch)
+        deliveredRevision = max(deliveredRevision, batch.revision)
     }
 
-    // MARK: Catching up
-
-    private func schedulePass() {
-        guard !isPassScheduled else { return }
-        isPassScheduled = true
-        context.loop.scheduler.add(to: context.loop.ownFlow) { [weak self] in self?.pass() }
+    private func advance(_ scan: LargeRevisionScan) {
+        let revision = scan.source.revision
+        // The watchers find the reason of a failure in history.
+        do { try scan.step(reader: context.reader) } catch { return handle(.gap(revision...revision)) }
+        if scan.nextPosition != nil { return backlog.prepend(.scan(scan)) }
+        func isWaiting(_ watcher: Watcher) -> Bool { watcher.state == .synced && watcher.nextRevision <= revision }
+        scan.forEachMatch { if isWaiting($0.watcher) { stream($0) } }
+        for watcher in scan.latecomers.values where isWaiting(watcher) { move(watcher, to: .unsynced) }
+        deliveredRevision = max(deliveredRevision, revision)
     }
 
-    /// Reads one step of history for all unsynced watchers together. Clients take turns: it begins with the oldest
-    /// watcher of one client whose stream takes events. Reading for the others would be in vain, so they wait for `resume`.
-    ///
-    /// - Parameter waitsLeft: how often it may still wait for the disk.
-    private func pass(waitsLeft: Int = WatchHub.maxWaitsPerPass) {
-        isPassScheduled = false
-        resumeSome()
-        // After a wait, the turn still belongs to the same client.
-        guard let from = nextRevisionToRead(advances: waitsLeft == Self.maxWaitsPerPass) else {
-            if !resuming.isEmpty { schedulePass() }
-            return joinCaughtUp()
-        }
-        let isCold = context.reader.isCold
-        func waits(until request: @escaping () -> Bool) -> Bool {
-            guard isCold, waitsLeft > 0, !request() else { return false }
-            isPassScheduled = true
-            context.loader.wait(until: request) { [weak self] in self?.pass(waitsLeft: waitsLeft - 1) }
-            return true
-        }
-        if waits(until: { [context] in context.reader.prefetch(from: Revision(main: from, sub: 0), waits: false) }) {
-            return
-        }
-        do throws(MVCCError) {
-            var batches: [EventBatch] = []
-            let next = try context.node.store.history(
-                from: from, through: deliveredRevision, maxEvents: isCold ? RecordLoader.maxKeys : Self.eventsPerPass,
-                maxBytes: Self.bytesPerPass, reader: context.reader, keys: behind.matches
-            ) { batches.append($0) }
-            if isCold, previousCount > 0 {
-                let previous = batches.flatMap { previousRecords(in: $0, watchedIn: behind) }
-                if waits(until: { [context] in context.loader.request(previous) }) { return }
-            }
-            var rest = batches[...]
-            while !rest.isEmpty { deliverHistory(takingFrom: &rest, since: from) }
-            for (watcher, _) in behindEntries.values where (from..<max(from, next)).contains(watcher.nextRevision) {
-                watcher.nextRevision = next
-            }
-        } catch {
-            if case .compacted(let compactRevision) = error {
-                for watcher in sortedBehind(where: { $0 < compactRevision }) {
-                    watcher.stream.compacted(watcher, key: group(of: watcher)?.key.array ?? [], compactRevision)
-                }
-            } else {
-                // The key of a damaged record is not certain, so no watcher can skip it.
-                for watcher in sortedBehind(where: { $0 == from }) { fail(watcher, RPCStatus(error)) }
-            }
-        }
-        joinCaughtUp()
-        if hasPassWork { schedulePass() }
+    /// Hands a watcher to its stream for one large revision. It has received all earlier events.
+    func stream(_ events: PinnedEvents) {
+        events.watcher.nextRevision = events.source.revision
+        move(events.watcher, to: .streaming)
+        events.watcher.stream.send(events)
     }
 
-    private func nextRevisionToRead(advances: Bool) -> Int64? {
-        var oldest: [String: Int64] = [:]
-        for (watcher, _) in behindEntries.values
-        where watcher.nextRevision <= deliveredRevision && watcher.stream.takesEvents() {
-            let client = watcher.stream.client.name
-            oldest[client] = min(oldest[client] ?? .max, watcher.nextRevision)
-        }
-        if !advances, let revision = oldest[lastCaughtUp] { return revision }
-        guard let client = oldest.keys.filter({ $0 > lastCaughtUp }).min() ?? oldest.keys.min() else { return nil }
-        lastCaughtUp = client
-        return oldest[client]
-    }
-
-    /// The events of one revision that concern a group of watchers.
-    private typealias Match = (batch: EventBatch, events: [Int])
-
-    /// Delivers the first batches and removes them. Watchers that need events before `revision` get none.
-    private func deliverHistory(takingFrom batches: inout ArraySlice<EventBatch>, since revision: Int64) {
-        var found: [(watchers: [Watcher], matches: [Match])] = []
-        var positions: [ObjectIdentifier: Int] = [:]
-        var count = 0
-        while count < Self.maxCollectedMatches, let batch = batches.popFirst() {
-            collectGroups(batch, behind)
-            count += groups.count
-            for (group, events) in groups {
-                let position = positions[ObjectIdentifier(group)] ?? found.count
-                if position == found.count {
-                    positions[ObjectIdentifier(group)] = position
-                    found.append((group.watchers.filter { $0.nextRevision >= revision }, []))
-                }
-                found[position].matches.append((batch, events))
-            }
-        }
-        groups.removeAll(keepingCapacity: true)
-        for case (var watchers, let matches) in found {
-            while let variant = watchers.first?.variant {
-                deliverHistory(matches, variant, to: watchers.filter { $0.variant == variant })
-                watchers.removeAll { $0.variant == variant }
-            }
-        }
-    }
-
-    /// Encodes the events once for all watchers, and only as far as one of them takes them.
-    private func deliverHistory(_ matches: [Match], _ variant: EventVariant, to watchers: [Watcher]) {
-        var watchers = watchers
-        var merged = MergedEvents()
-        func flush() {
-            send(merged, to: watchers)
-            merged = MergedEvents()
-            watchers.removeAll { $0.state != .unsynced }
-        }
-        for (batch, events) in matches where watchers.contains(where: { $0.nextRevision <= batch.revision }) {
-            do throws(RPCStatus) {
-                guard let payload = try EventEncodings.encode(variant, batch, events, context) else { continue }
-                if !merged.hasRoom(for: payload) { flush() }
-                merged.append(payload, revision: batch.revision)
-            } catch {
-                flush()
-                for watcher in watchers where watcher.nextRevision <= batch.revision { fail(watcher, error) }
-            }
-        }
-        flush()
-    }
-
-    private func send(_ merged: MergedEvents, to watchers: [Watcher]) {
-        guard let last = merged.lastRevision else { return }
-        var head = BatchHead(context, revision: last)
-        for watcher in watchers where watcher.state == .unsynced {
-            guard let (payload, first) = merged.events(from: watcher.nextRevision) else { continue }
-            if offer(payload, &head, startingAt: first, to: watcher) { watcher.nextRevision = last + 1 }
-        }
-    }
-
-    private func joinCaughtUp() {
-        for watcher in sortedBehind(where: { $0 > deliveredRevision }) {
-            move(watcher, to: .synced)
-        }
-    }
-
-    /// The unsynced watchers whose next revision passes a test.
-    private func sortedBehind(where isIncluded: (Int64) -> Bool) -> [Watcher] {
-        behindEntries.values.compactMap { isIncluded($0.watcher.nextRevision) ? $0.watcher : nil }.sorted {
-            $0.nextRevision != $1.nextRevision
-                ? $0.nextRevision < $1.nextRevision : $0.id < $1.id
-        }
+    /// Takes a watcher back from its stream. It has received all events up to `revision`.
+    func streamed(_ watcher: Watcher, through revision: Int64, eventCount: Int) {
+        eventsSent &+= UInt64(eventCount)
+        watcher.nextRevision = revision + 1
+        move(watcher, to: revision >= deliveredRevision ? .synced : .unsynced)
     }
 }

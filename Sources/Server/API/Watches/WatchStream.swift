@@ -22,9 +22,18 @@ final class WatchStream: CallHandler, WatcherStream {
     private let order = RequestOrder()
     private var isClosed = false
     private var progressTask: RepeatedTask?
+    /// Set while watchers get large revisions.
+    private var sender: LargeRevisionSender?
+    /// Messages that wait for the end of a large response. The stream reads no requests meanwhile, so there is at most one for
+    /// each watcher and each request in `order`.
+    private var deferredMessages: [[UInt8]] = []
+    /// Set while a progress request waits for a large revision.
+    private var progressRetry: Scheduled<Void>?
+
+    private static let progressRetryInterval = TimeAmount.milliseconds(100)
 
     /// Larger responses are split. As in etcd, the limit is max-request-bytes plus 512 KiB.
-    private var fragmentBytes: Int { context.options.maxRequestBytes + 512 * 1024 }
+    var fragmentBytes: Int { context.options.maxRequestBytes + 512 * 1024 }
 
     init(_ path: RequestPath, _ hub: WatchHub, _ call: ServerCall) {
         context = path.context
@@ -38,7 +47,13 @@ final class WatchStream: CallHandler, WatcherStream {
     /// It is fixed with the first watcher, when the user is known.
     private(set) lazy var client = call.flow.client
 
-    func takesEvents() -> Bool {
+    private var isInsideResponse: Bool { sender?.isInsideResponse == true }
+    private var takesRequests: Bool { call.isWritable && !isInsideResponse && order.count < RequestOrder.limit }
+
+    func takesEvents() -> Bool { !isInsideResponse && clientTakesData() }
+
+    /// If it returns false, ``writable(_:)`` follows when the client has read enough.
+    @inline(__always) func clientTakesData() -> Bool {
         guard call.isWritable else { return false }
         if call.clientHasRoom { return true }
         call.whenClientHasRoom { [self] in writable(call) }
@@ -59,7 +74,7 @@ final class WatchStream: CallHandler, WatcherStream {
             call.finish(.undecodableMessage(error))
         }
         // Stop reading requests while the client does not read its responses.
-        if !call.isWritable || order.count >= RequestOrder.limit { call.pauseReceiving() }
+        if !takesRequests { call.pauseReceiving() }
     }
 
     private func create(_ request: WatchCreateRequest, _ bytes: UnsafeRawBufferPointer) {
@@ -82,7 +97,7 @@ final class WatchStream: CallHandler, WatcherStream {
 
     private func evaluated(_ place: Int, _ effect: @escaping () -> Void) {
         order.evaluated(place, effect)
-        if order.count < RequestOrder.limit && call.isWritable { call.resumeReceiving() }
+        if takesRequests { call.resumeReceiving() }
     }
 
     private func create(_ request: WatchCreateRequest, for caller: Caller?) {
@@ -149,7 +164,7 @@ final class WatchStream: CallHandler, WatcherStream {
     private func cancel(_ id: Int64) {
         if let watcher = watchers.removeValue(forKey: id) {
             hub.remove(watcher)
-            stalledWatchers.removeAll { $0 === watcher }
+            forgetEndedWatchers()
         } else if endedIDs.remove(id) == nil {
             return
         }
@@ -159,6 +174,12 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
+    /// Ended watchers leave the queues together once they are the majority. A search for each would take quadratic time.
+    private func forgetEndedWatchers() {
+        if stalledWatchers.count > 2 * watchers.count { stalledWatchers.removeAll { $0.state == .detached } }
+        if let sender, sender.waitingCount > 2 * watchers.count { sender.forgetEndedWatchers() }
+    }
+
     private func requestProgress() {
         let place = order.enter()
         hub.drain { [self] in evaluated(place) { [self] in progress() } }
@@ -166,12 +187,24 @@ final class WatchStream: CallHandler, WatcherStream {
 
     /// Responds to a progress request if every watcher of the stream has received all events up to the revision in the
     /// response.
-    private func progress() {
+    private func progress(isRetry: Bool = false) {
         let revision =
             watchers.isEmpty
             ? context.node.store.currentRevision : hub.deliveredRevision
-        guard watchers.values.allSatisfy({ hasProgress($0, revision) }) else { return }
-        respond(revision: revision) { $0.int64(2, -1) }
+        if watchers.values.allSatisfy({ hasProgress($0, revision) }) {
+            respond(revision: revision) { $0.int64(2, -1) }
+        } else if sender != nil || (isRetry && watchers.values.contains { $0.state != .synced }) {
+            retryProgress()
+        }
+    }
+
+    /// In etcd a watcher stays synced during a large revision, so its client expects a response after that revision.
+    private func retryProgress() {
+        guard progressRetry == nil else { return }
+        progressRetry = context.loop.eventLoop.assumeIsolated().scheduleTask(in: Self.progressRetryInterval) { [self] in
+            progressRetry = nil
+            context.loop.batch { progress(isRetry: true) }
+        }
     }
 
     /// Whether a watcher has received all events up to `revision`. A watcher that waits for a later start revision has
@@ -214,6 +247,11 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
+    func send(_ events: PinnedEvents) {
+        if sender == nil { sender = LargeRevisionSender(self, call, hub, context) }
+        sender?.add(events)
+    }
+
     func stalled(_ watcher: Watcher) { stalledWatchers.append(watcher) }
 
     /// Ends a watcher that still needed events from before `revision`, which have been compacted.
@@ -242,16 +280,26 @@ final class WatchStream: CallHandler, WatcherStream {
         cancel(watcher, status)
     }
 
-    func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
+    private func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
         guard watchers.removeValue(forKey: watcher.id) != nil else { return }
-        stalledWatchers.removeAll { $0 === watcher }
         hub.remove(watcher)
+        forgetEndedWatchers()
         respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
             writer.string(6, reason.description)
         }
     }
+
+    // MARK: Calls from the sender
+
+    func responseEnded() {
+        for message in exchange(&deferredMessages, with: []) { call.send(message) }
+        // Otherwise the call reports when it is writable.
+        if call.isWritable { writable(call) }
+    }
+
+    func senderEnded() { sender = nil }
 
     // MARK: Progress notifications
 
@@ -271,6 +319,7 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 
     private func notifyOfProgress() {
+        if isInsideResponse { return }
         for id in watchers.keys.sorted() {
             guard let watcher = watchers[id], watcher.notifiesProgress else { continue }
             if !watcher.wasNotifiedSinceTick && hasProgress(watcher, hub.deliveredRevision) {
@@ -283,6 +332,8 @@ final class WatchStream: CallHandler, WatcherStream {
     // MARK: Call lifecycle
 
     func writable(_ call: ServerCall) {
+        sender?.scheduleStep()
+        if isInsideResponse { return }
         let resumed = stalledWatchers
         stalledWatchers = []
         hub.resume(resumed)
@@ -301,6 +352,8 @@ final class WatchStream: CallHandler, WatcherStream {
         isClosed = true
         progressTask?.cancel()
         progressTask = nil
+        progressRetry.take()?.cancel()
+        sender = nil
         for watcher in watchers.values { hub.remove(watcher) }
         watchers = [:]
         endedIDs = []
@@ -312,6 +365,7 @@ final class WatchStream: CallHandler, WatcherStream {
         var writer = ByteWriter(capacity: 96)
         context.header.append(to: &writer, revision: revision, term: context.term)
         body(&writer)
+        if isInsideResponse { return deferredMessages.append(writer.bytes) }
         writer.bytes.withUnsafeBytes { call.send($0) }
     }
 }

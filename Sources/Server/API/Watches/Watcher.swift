@@ -7,14 +7,14 @@ import MoonraftStateMachine
 
 /// A range that a client watches, and its progress.
 ///
-/// A watcher is *synced* (gets every batch as it arrives), *unsynced* (reads history until it has caught up), or
-/// *stalled* (its stream accepts no more data; it becomes unsynced when the client reads again). In every state,
-/// `nextRevision` is the first revision that it has not received. So a change of state can neither lose nor repeat an
-/// event.
+/// A watcher is *synced* (gets every batch as it arrives), *unsynced* (reads history until it has caught up), *stalled* (its
+/// stream accepts no more data; it becomes unsynced when the client reads again), or *streaming* (its stream sends it one large
+/// revision). In every state, `nextRevision` is the first revision that it has not received. So a change of state can neither lose
+/// nor repeat an event.
 ///
 /// The hub's index holds the range, once for all of its watchers. The small fields come last, which avoids padding.
 final class Watcher {
-    enum State { case synced, unsynced, stalled, detached }
+    enum State { case synced, unsynced, stalled, streaming, detached }
 
     let id: Int64
     /// The stream refers to the watcher too, until the watcher ends or the stream closes.
@@ -49,6 +49,15 @@ final class Watcher {
     }
 }
 
+/// The events that one watcher gets from a large revision. They stay in the store until they are sent.
+struct PinnedEvents {
+    let watcher: Watcher
+    let range: WatchedRange
+    let source: PinnedRevision
+    /// From the first to the last event in the range.
+    let positions: ClosedRange<Int64>
+}
+
 /// Sends events to the client of a watcher. Confined to the event loop.
 protocol WatcherStream: AnyObject {
     /// The client's address.
@@ -61,8 +70,8 @@ protocol WatcherStream: AnyObject {
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
-    /// Ends one watcher, and tells the client why.
-    func cancel(_ watcher: Watcher, _ reason: RPCStatus)
+    /// Sends the events of a large revision when the client takes them, and then calls ``WatchHub/streamed(_:through:eventCount:)``.
+    func send(_ events: PinnedEvents)
     /// Ends the stream with all of its watchers.
     func fail(_ status: RPCStatus)
     /// Called when a watcher still needs events from before `revision`, which have been compacted.

@@ -31,6 +31,7 @@ package final class WebSocket: ChannelInboundHandler {
     /// Bytes read since the last whole frame. The decoder holds these, and at most the rest of one earlier read.
     private var undecodedBytes = 0
     private var chargedBytes = 0
+    private var isSendingMessage = false
     private var isPongUnsent = false
     /// The payload of the newest ping that arrived while a pong was unsent.
     private var unansweredPing: ByteBuffer?
@@ -58,7 +59,11 @@ package final class WebSocket: ChannelInboundHandler {
 
     package var isWritable: Bool { context?.channel.isWritable ?? false }
 
-    package func send(text: [UInt8]) { send(.text, ByteBuffer(bytes: text)) }
+    /// - Parameter isLast: false if the next call continues the message.
+    package func send(text: [UInt8], isLast: Bool = true) {
+        let continues = exchange(&isSendingMessage, with: !isLast)
+        send(continues ? .continuation : .text, ByteBuffer(bytes: text), isLast: isLast)
+    }
 
     /// Starts the closing handshake. It waits at most `lingerTimeout` for the client's close frame.
     package func close(_ code: WebSocketErrorCode = .normalClosure, _ reason: String = "") {
@@ -74,10 +79,10 @@ package final class WebSocket: ChannelInboundHandler {
 
     /// - Returns: a future that completes once the frame is written; nil if the WebSocket is closed.
     @discardableResult
-    private func send(_ opcode: WebSocketOpcode, _ payload: ByteBuffer) -> EventLoopFuture<Void>? {
+    private func send(_ opcode: WebSocketOpcode, _ payload: ByteBuffer, isLast: Bool = true) -> EventLoopFuture<Void>? {
         if isClosing { return nil }
         loop.statistics.bytesOut &+= UInt64(payload.readableBytes)
-        return context?.writeAndFlush(wrapOutboundOut(WebSocketFrame(fin: true, opcode: opcode, data: payload)))
+        return context?.writeAndFlush(wrapOutboundOut(WebSocketFrame(fin: isLast, opcode: opcode, data: payload)))
     }
 
     /// Only one pong is queued at a time. Of the pings that arrive meanwhile, only the newest gets a pong (RFC 6455,

@@ -10,16 +10,13 @@ package protocol CallTransport: AnyObject {
     var isWritable: Bool { get }
     /// Sends one response message. The bytes are valid only until the method returns.
     func send(_ message: UnsafeRawBufferPointer)
-    /// Whether a large response may go to ``send(part:)``.
-    var takesParts: Bool { get }
-    /// Sends the next bytes of the only response message (`ServerCall.send(part:)`).
-    func send(part: UnsafeRawBufferPointer)
+    /// Sends the next bytes of a response message (`ServerCall.send(part:)`).
+    func send(part: UnsafeRawBufferPointer, isLast: Bool)
     /// Called once after all messages, when the call has ended. Not called if this transport cancelled the call.
     func finish(_ status: RPCStatus, trailers: [(String, String)])
 }
 
 extension CallTransport {
-    package var takesParts: Bool { false }
-
-    package func send(part: UnsafeRawBufferPointer) { preconditionFailure("\(self) takes no parts") }
+    /// Only ranges, transactions and watches respond in parts.
+    package func send(part: UnsafeRawBufferPointer, isLast: Bool) { preconditionFailure("\(self) takes no parts") }
 }

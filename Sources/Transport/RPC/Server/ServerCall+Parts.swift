@@ -1,12 +1,9 @@
-// A unary response that is produced while the client reads it.
+// A response message that is produced while the client reads it.
 
 import MoonraftBase
 
 extension ServerCall {
-    /// Whether the response can be sent in parts.
-    package var takesParts: Bool { transport?.takesParts ?? true }
-
-    /// Begins the one message of a unary call. Pass its bytes to ``send(part:)`` while the call ``isWritable``.
+    /// Begins a message. Pass its bytes to ``send(part:)`` while the call ``isWritable``, and send nothing else in between.
     ///
     /// - Parameters:
     ///   - length: the size of the whole message in bytes.
@@ -14,20 +11,19 @@ extension ServerCall {
     package func beginResponse(length: Int, holding heldBytes: Int) {
         guard canSend(length) else { return }
         partialResponse = PartialResponse(missingBytes: length, heldBytes: heldBytes)
-        if transport == nil { output.beginMessage(length: length) } else { isCarriedInParts = true }
+        if transport == nil { output.beginMessage(length: length) }
         sent()
     }
 
-    /// Queues the next bytes of the message without copying them. A part ends between two fields, or after the length of one. The last
-    /// part completes the call with status OK.
+    /// Queues the next bytes of the message without copying them. A part ends between two fields, or after the length of one.
     package func send(part: [UInt8]) {
         guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
         guard part.count <= missing else { return finish(.wrongLength) }
-        if isCarriedInParts { output.append(message: part) } else { output.append(part: part) }
+        if isCarried { output.beginMessage(length: part.count, flag: part.count == missing ? .lastPart : .part) }
+        output.append(part: part)
         partialResponse?.missingBytes -= part.count
         if part.count == missing { partialResponse = nil }
         sent()
-        if part.count == missing { finish(.ok) }
     }
 
     /// Ends a call inside its message. grpc-go would not get to a status there, but report "unexpected EOF". Clients

@@ -89,13 +89,16 @@ extension ServerCall: FlushedConnection {
             guard exchange(&hasTurn, with: false) || loop.scheduler.mayRun else { return scheduleOutput() }
             var chunk = loop.takeScratch(ByteBufferAllocator())
             output.drain(5, into: &chunk)
+            let flag = chunk.getInteger(at: chunk.readerIndex, as: UInt8.self).flatMap(OutputQueue.Flag.init)
             let length = chunk.getInteger(at: chunk.readerIndex + 1, as: UInt32.self) ?? 0
             chunk.clear()
             output.drain(Int(length), into: &chunk)
             chargeOutput()
             progressAt = loop.now
             let notifiesHandler = state.sent(isLow: output.count < loop.configuration.writeBufferLowWaterBytes)
-            chunk.withUnsafeReadableBytes { isCarriedInParts ? transport.send(part: $0) : transport.send($0) }
+            chunk.withUnsafeReadableBytes {
+                flag == .message ? transport.send($0) : transport.send(part: $0, isLast: flag == .lastPart)
+            }
             loop.returnScratch(chunk)
             if notifiesHandler, isOpen { handler?.writable(self) }
         }

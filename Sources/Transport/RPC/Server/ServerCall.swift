@@ -79,8 +79,6 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Whether a task of the scheduler will deliver the next messages, and pass the output to the `transport`.
     var isInputScheduled = false
     var isOutputScheduled = false
-    /// Whether the messages for the `transport` are the parts of one response.
-    var isCarriedInParts = false
 
     init(loop: ServerLoop) {
         self.loop = loop
