@@ -47,7 +47,7 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.next_stream, self.buffer, self.decoder = 1, b"", HPACKDecoder()
         self.streams, self.pings, self.goaway, self.closed = {}, [], None, False
-        self.frames = []
+        self.frames, self.max_streams = [], 1 << 31
         if preface:
             self.send(PREFACE + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, initial_window))
                       + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 28)))
@@ -123,6 +123,7 @@ class Connection:
         self.frames.append((kind, flags, stream, payload))
         state = self.streams.get(stream)
         if kind == SETTINGS and not flags & ACK:
+            self.max_streams = dict(struct.iter_unpack(">HI", payload)).get(3, self.max_streams)
             self.send(frame(SETTINGS, ACK, 0))
         elif kind == PING:
             if flags & ACK:
@@ -168,6 +169,20 @@ class Connection:
 
     def data_bytes(self, stream):
         return self.streams[stream]["data"]
+
+    def take_messages(self, stream, count, timeout=5):
+        """Waits for the next gRPC messages of a stream, and removes them from its data."""
+        state, messages = self.streams[stream], []
+
+        def has_message():
+            return len(state["data"]) >= 5 + int.from_bytes(state["data"][1:5], "big")
+
+        while len(messages) < count:
+            assert self.pump(timeout, has_message), "%d of %d messages: %r" % (len(messages), count, state["headers"])
+            end = 5 + int.from_bytes(state["data"][1:5], "big")
+            messages.append(state["data"][5:end])
+            state["data"] = state["data"][end:]
+        return messages
 
     def wait_ping(self, timeout=5):
         assert self.pump(timeout, lambda: self.pings), "no answer to the ping"
