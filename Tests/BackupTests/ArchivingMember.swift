@@ -19,13 +19,15 @@ final class ArchivingMember {
         let second = Atomic(secondsSince1970() + 86_400)
         let events = Mutex<[NodeLogEvent]>([])
         let peer = Mutex<ChangesAnnouncement?>(nil)
-        let response = Mutex<ReplicaResponse?>(nil)
+        let response = Mutex<Result<AppliedProposal, NodeError>?>(nil)
 
         func deliver(_ responses: [PendingResponse]) {
-            for pending in responses { pending.waiter.replicaResponded(pending.response) }
+            for pending in responses { pending.deliver() }
         }
 
-        func replicaResponded(_ response: ReplicaResponse) { self.response.withLock { $0 = response } }
+        func replicaResponded(_ response: Result<AppliedProposal, NodeError>) {
+            self.response.withLock { $0 = response }
+        }
 
         var clock: ArchiveClock {
             let time: @Sendable () -> Duration = { .seconds(self.second.load(ordering: .relaxed)) }
@@ -139,7 +141,7 @@ final class ArchivingMember {
         try #require(node.propose(entry, waiter: surroundings))
         try waitFor { surroundings.response.withLock { $0 != nil } }
         let response = surroundings.response.withLock { $0.take() }
-        guard case .applied(let result, _, _)? = response, result.error == nil else {
+        guard case .success(let applied)? = response, applied.result.error == nil else {
             throw ArchiveError("the command has failed: \(String(describing: response))")
         }
         try waitFor { try appliedIndex > before }

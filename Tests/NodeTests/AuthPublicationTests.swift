@@ -19,11 +19,11 @@ private final class Witness: ResponseWaiter {
     let loopIndex = 0
     let seen = Mutex<(auth: AuthState, active: UInt64, user: AuthName?)?>(nil)
     private let node: Node
-    private let waiter = Waiter()
+    private let waiter = Waiter<AppliedProposal>()
 
     init(_ node: Node) { self.node = node }
 
-    func replicaResponded(_ response: ReplicaResponse) {
+    func replicaResponded(_ response: Result<AppliedProposal, NodeError>) {
         let active = node.status.replicated.authRevision.load(ordering: .acquiring)
         let auth = node.auth
         seen.withLock { $0 = (auth, active, node.tokens.user(of: Array("token".utf8))) }
@@ -31,8 +31,7 @@ private final class Witness: ResponseWaiter {
     }
 
     func wait() -> ApplyResult? {
-        if case .applied(let result, _, _)? = waiter.wait() { return result }
-        return nil
+        waiter.waitForResult()
     }
 }
 

@@ -2,6 +2,7 @@
 
 import MoonraftBase
 import MoonraftReplica
+import MoonraftStateMachine
 import MoonraftThreads
 
 @testable import MoonraftNode
@@ -9,21 +10,26 @@ import MoonraftThreads
 /// Passes responses to their waiters on the thread that delivers them.
 final class CollectingSink: ResponseSink {
     func deliver(_ responses: [PendingResponse]) {
-        for response in responses { response.waiter.replicaResponded(response.response) }
+        for response in responses { response.deliver() }
     }
 }
 
 /// Waits for one response, five seconds at most.
-final class Waiter: ResponseWaiter {
+final class Waiter<Value: Sendable>: ResponseWaiter {
     let loopIndex = 0
-    private let box = Mailbox<ReplicaResponse>(capacity: 1)
+    private let box = Mailbox<Result<Value, NodeError>>(capacity: 1)
 
-    func replicaResponded(_ response: ReplicaResponse) { box.post(response) }
+    func replicaResponded(_ response: Result<Value, NodeError>) { box.post(response) }
 
-    func wait() -> ReplicaResponse? {
-        var responses: [ReplicaResponse] = []
+    func wait() -> Result<Value, NodeError>? {
+        var responses: [Result<Value, NodeError>] = []
         let deadline = Instant.now + .seconds(60)
         while responses.isEmpty && Instant.now < deadline { box.take(into: &responses, deadline: deadline) }
         return responses.first
     }
+}
+
+extension Waiter where Value == AppliedProposal {
+    /// Nil if the proposal was not applied.
+    func waitForResult() -> ApplyResult? { try? wait()?.get().result }
 }

@@ -119,12 +119,12 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
             var copies: [String] = []
             var node = try start(directory + "/data")
             for number in stride(from: 0, to: count, by: 200) {
-                let waiters = (0..<200).map { _ in Waiter() }
+                let waiters = (0..<200).map { _ in Waiter<AppliedProposal>() }
                 for (offset, waiter) in waiters.enumerated() {
                     #expect(node.propose(putCommand("k\(number + offset)", value), waiter: waiter))
                 }
                 for waiter in waiters {
-                    guard case .applied(let result, _, _)? = waiter.wait(), result.error == nil else {
+                    guard let result = waiter.waitForResult(), result.error == nil else {
                         Issue.record("no answer")
                         return
                     }

@@ -57,9 +57,8 @@ import Testing
             ]
             #expect(counted == [5, 20, 2, 3, 1, 0, 0])
             let response = try observed.ask { observed.node.propose(Command.compact(revision: 99), waiter: $0) }
-            guard case .applied(_, let index, let term) = response else {
-                throw NodeStartError(description: "\(response)")
-            }
+            let index = response.index
+            let term = response.term
             let position: [UInt64] = [
                 status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed),
                 status.term.load(ordering: .relaxed), status.leader.load(ordering: .relaxed),
@@ -264,7 +263,8 @@ import Testing
             let used = node.status.backend.measuredBytesInUse.load(ordering: .relaxed)
             #expect(before > 1_000_000 && used < 500_000)
 
-            #expect("\(try observed.ask { node.defragment($0) })" == "defragmented(failure: nil)")
+            let failure = try observed.ask { node.defragment($0) }
+            #expect(failure == nil)
             let after = node.status.backend.fileBytes.load(ordering: .relaxed)
             let sizes = observed.logEvents.all.compactMap {
                 if case .defragmented(let a, let b, _) = $0 { [a, b] } else { nil }

@@ -210,15 +210,17 @@ import Testing
     @Test func aStopRejectsWhatStillWaits() throws {
         var options = pair.options
         options.replica.tickInterval = .seconds(600)
-        let responses = Noted<ReplicaResponse>()
+        let write = NotingWaiter<AppliedProposal>()
+        let read = NotingWaiter<Term>()
         try ObservedNode.run(in: directory, options) { observed in
-            #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: responses))
-            #expect(observed.node.confirmRead(responses))
+            #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: write))
+            #expect(observed.node.confirmRead(read))
             try observed.ask { observed.node.members($0) }
             let pending = observed.node.status.statistics.pendingProposals.load(ordering: .relaxed)
-            #expect(pending == 2 && responses.all.isEmpty)
+            #expect(pending == 2 && write.responses.all.isEmpty && read.responses.all.isEmpty)
             #expect(!observed.node.waitUntilPublished(seconds: 600, unless: { true }))
         }
-        #expect(responses.all.map { if case .rejected(.stopped) = $0 { true } else { false } } == [true, true])
+        #expect(write.responses.all.map { $0.map(\.index) } == [.failure(.stopped)])
+        #expect(read.responses.all == [.failure(.stopped)])
     }
 }

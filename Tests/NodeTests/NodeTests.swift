@@ -31,9 +31,9 @@ private func put(_ node: Node, _ key: String, _ value: String) -> ApplyResult? {
     let body: [UInt8] =
         [0x0A, UInt8(key.utf8.count)] + key.utf8 + [0x12, UInt8(value.utf8.count)]
         + value.utf8
-    let waiter = Waiter()
+    let waiter = Waiter<AppliedProposal>()
     guard node.propose(Command.encode(kind: .put, body: body), waiter: waiter),
-        case .applied(let result, _, _)? = waiter.wait()
+        let result = waiter.waitForResult()
     else { return nil }
     return result
 }
@@ -77,14 +77,14 @@ private func withDirectory(_ body: (String) throws -> Void) throws {
     }
 }
 
-private func proposal(_ waiter: Waiter?, _ since: Instant) -> QueuedProposal {
+private func proposal(_ waiter: Waiter<AppliedProposal>?, _ since: Instant) -> QueuedProposal {
     QueuedProposal(proposal: Proposal(entry: [], waiter: waiter), since: since)
 }
 
 @Test func waitersGetTheResponsesOfTheirEntries() {
     var queue = WaiterQueue()
-    let first = Waiter()
-    let second = Waiter()
+    let first = Waiter<AppliedProposal>()
+    let second = Waiter<AppliedProposal>()
     queue.append(index: 5, term: 2, proposal(first, Instant(nanoseconds: 10)))
     queue.append(index: 6, term: 2, proposal(nil, Instant(nanoseconds: 10)))
     queue.append(index: 7, term: 2, proposal(second, Instant(nanoseconds: 20)))

@@ -58,9 +58,12 @@ final class Noted<Value: Sendable>: Sendable {
     var all: [Value] { values.withLock { $0 } }
 }
 
-extension Noted: ResponseWaiter where Value == ReplicaResponse {
-    var loopIndex: Int { 0 }
-    func replicaResponded(_ response: ReplicaResponse) { add(response) }
+/// Notes every response that it gets.
+final class NotingWaiter<Value: Sendable>: ResponseWaiter {
+    let loopIndex = 0
+    let responses = Noted<Result<Value, NodeError>>()
+
+    func replicaResponded(_ response: Result<Value, NodeError>) { responses.add(response) }
 }
 
 /// A transport that sends nothing.
@@ -121,19 +124,17 @@ final class ObservedNode {
     }
 
     @discardableResult
-    func ask(_ request: (Noted<ReplicaResponse>) -> Bool) throws -> ReplicaResponse {
-        let responses = Noted<ReplicaResponse>()
-        try #require(request(responses))
-        try waitFor { !responses.all.isEmpty }
-        return try #require(responses.all.first)
+    func ask<Value: Sendable>(_ request: (any ResponseWaiter<Value>) -> Bool) throws -> Value {
+        let waiter = Waiter<Value>()
+        let isQueued = request(waiter)
+        try #require(isQueued)
+        return try #require(waiter.wait()).get()
     }
 
     /// Applies a command and returns its error.
     @discardableResult
     func apply(_ entry: [UInt8]) throws -> ApplyError? {
-        let response = try ask { node.propose(entry, waiter: $0) }
-        guard case .applied(let result, _, _) = response else { throw NodeStartError(description: "\(response)") }
-        return result.error
+        try ask { node.propose(entry, waiter: $0) }.result.error
     }
 
     @discardableResult

@@ -43,7 +43,7 @@ import Testing
         #expect(node.store.recordCount == found.count)
         for key in found.utf8 { #expect([key].withUnsafeBytes { node.store.metadata(of: $0) != nil }) }
         func apply(_ kind: Command.Kind, _ body: [UInt8]) {
-            let waiter = Waiter()
+            let waiter = Waiter<AppliedProposal>()
             #expect(node.propose(Command.encode(kind: kind, body: body), waiter: waiter))
             #expect(waiter.wait() != nil)
         }

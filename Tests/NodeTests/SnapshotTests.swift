@@ -45,9 +45,9 @@ private func start(_ options: NodeOptions, seconds: Int = 10) throws -> Node {
 }
 
 private func propose(_ node: Node, _ kind: Command.Kind, _ body: [UInt8]) -> ApplyResult? {
-    let waiter = Waiter()
+    let waiter = Waiter<AppliedProposal>()
     guard node.propose(Command.encode(kind: kind, body: body), waiter: waiter),
-        case .applied(let result, _, _)? = waiter.wait()
+        let result = waiter.waitForResult()
     else { return nil }
     return result
 }
@@ -397,9 +397,9 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         _ = try ForceNewCluster.run(options)
         let node = try start(options)
         defer { node.stop() }
-        let waiter = Waiter()
+        let waiter = Waiter<[Member]>()
         #expect(node.members(waiter))
-        guard case .members(let members)? = waiter.wait() else {
+        guard case .success(let members)? = waiter.wait() else {
             Issue.record("the node did not list its members")
             return
         }
@@ -462,11 +462,11 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         for key in ["before", "between", "after"] { #expect(exists(node, key)) }
         #expect(members(node).map(\.id) == [own])
         // Membership changes made from now on are applied, also after a restart that replays old and new ones.
-        let waiter = Waiter()
+        let waiter = Waiter<[Member]>()
         let learner = Member(
             id: 0xDEF, name: "", peerURLs: ["http://localhost:3999"], clientURLs: [], isLearner: true)
         #expect(node.changeMembership(.add(learner), waiter))
-        guard case .membershipChanged(let all)? = waiter.wait() else {
+        guard case .success(let all)? = waiter.wait() else {
             Issue.record("no answer to the addition")
             return
         }
@@ -504,8 +504,8 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
 }
 
 private func members(_ node: Node) -> [Member] {
-    let waiter = Waiter()
-    guard node.members(waiter), case .members(let members)? = waiter.wait() else { return [] }
+    let waiter = Waiter<[Member]>()
+    guard node.members(waiter), case .success(let members)? = waiter.wait() else { return [] }
     return members
 }
 

@@ -32,7 +32,7 @@ private final class CountingSink: ResponseSink {
     func deliver(_ batch: [PendingResponse]) {
         thread.store(UInt(pthread_self()), ordering: .relaxed)
         for pending in batch {
-            guard case .applied = pending.response else { continue }
+            guard case .proposal(_, .success) = pending else { continue }
             count.add(1, ordering: .releasing)
         }
     }
@@ -58,7 +58,7 @@ private final class TestLoop: TurnLoop {
 private final class Nobody: ResponseWaiter {
     let loopIndex: Int
     init(_ loopIndex: Int) { self.loopIndex = loopIndex }
-    func replicaResponded(_ response: ReplicaResponse) {}
+    func replicaResponded(_ response: Result<AppliedProposal, NodeError>) {}
 }
 
 private func withNode(

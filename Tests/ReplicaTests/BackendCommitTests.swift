@@ -62,10 +62,12 @@ import Testing
         #expect(replica.takeEffects(now: cluster.now).commit == nil)
         replica.handle(.backendCommitted(pending), now: cluster.now)
         let responses = replica.takeEffects(now: cluster.now).responses
-        #expect(responses.count == 1 && !responses.contains { $0.waiter === late })
+        for response in responses { response.deliver() }
+        #expect(responses.count == 1 && late.responses.isEmpty)
         replica.tick(now: cluster.now)
         let last = replica.takeEffects(now: cluster.now).responses
-        #expect(last.contains { $0.waiter === late })
+        for response in last { response.deliver() }
+        #expect(late.responses.count == 1)
     }
 
     /// Deletions once piled up behind a slow commit. The next commit then held 500 MiB of changed pages.
@@ -115,7 +117,7 @@ import Testing
         replica.handle(.commitToBackend(waiting), now: cluster.now)
         replica.rejectAll(.stopped)
         for pending in replica.takeEffects(now: cluster.now).responses {
-            pending.waiter.replicaResponded(pending.response)
+            pending.deliver()
         }
         #expect(waiting.rejection == .stopped)
     }

@@ -9,11 +9,10 @@ import Testing
     private var situation = BackendWork.Situation(
         isLeader: true, isRepairing: false, stableIndex: 9, hasNewCommit: false)
     private let snapshot = SnapshotMetadata(index: 9, term: 2, confState: ConfState())
-    private let response = PendingResponse(waiter: Asked(), response: .committedToBackend)
 
     @Test mutating func aDefragmentationWaitsForACompactionAndItsCommit() {
         work.schedule.beginCompaction()
-        _ = work.requestDefragmentation(Asked())
+        _ = work.requestDefragmentation(Waiter())
         #expect(work.next(situation) == nil)
         work.schedule.compactionStepped(hasMore: false, isScanning: false, now: .second(1))
         work.schedule.beginCommit(deletions: 1, now: .second(1))
@@ -23,7 +22,7 @@ import Testing
     }
 
     @Test mutating func anInterruptedDefragmentationIsRepeatedAfterTheInstallation() {
-        _ = work.requestDefragmentation(Asked())
+        _ = work.requestDefragmentation(Waiter())
         work.beginDefragmentation()
         work.accept(Installation(snapshot, from: 2, needsMarker: false))
         #expect(work.next(situation) == nil)
@@ -59,10 +58,10 @@ import Testing
 
     @Test mutating func theCommitInProgressDoesNotCompleteALaterRequest() {
         work.schedule.beginCommit(deletions: 0, now: .second(1))
-        _ = work.schedule.holdUntilCommitted(response)
-        #expect(work.schedule.committed(now: .second(2)).responses.isEmpty)
+        _ = work.schedule.holdUntilCommitted(.commit(Waiter()))
+        #expect(work.schedule.committed(now: .second(2)).waiters.isEmpty)
         work.schedule.beginCommit(deletions: 0, now: .second(2))
-        #expect(work.schedule.committed(now: .second(3)).responses.count == 1)
+        #expect(work.schedule.committed(now: .second(3)).waiters.count == 1)
     }
 
     @Test mutating func aCompactionPausesAtAFullBatchOfDeletions() {

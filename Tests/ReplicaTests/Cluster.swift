@@ -13,32 +13,6 @@ import Testing
 @testable import MoonraftReplica
 @testable import MoonraftSimulation
 
-/// Records its responses; the cluster takes them from the effects.
-final class Asked: ResponseWaiter, @unchecked Sendable {
-    // Unchecked: one thread runs a test.
-    var responses: [ReplicaResponse] = []
-    var requester: String?
-    /// The report about its proposal, if that took long.
-    var late: FinishedProposal?
-
-    init(requester: String? = nil) { self.requester = requester }
-
-    func finished(_ proposal: FinishedProposal) { late = proposal }
-
-    var loopIndex: Int { 0 }
-    func replicaResponded(_ response: ReplicaResponse) { responses.append(response) }
-
-    var wasApplied: Bool {
-        if case .applied(let result, _, _)? = responses.first, responses.count == 1 { return result.error == nil }
-        return false
-    }
-
-    var rejection: NodeError? {
-        if case .rejected(let error)? = responses.first, responses.count == 1 { return error }
-        return nil
-    }
-}
-
 /// One member: its disk and backend, and its replica while it runs.
 final class ClusterMember {
     let member: SimulatedMember
@@ -225,7 +199,7 @@ final class Cluster {
             try wal.flush()
             replica.handle(.persisted(sequence: batch.sequence), now: now)
         }
-        for pending in effects.responses { pending.waiter.replicaResponded(pending.response) }
+        for pending in effects.responses { pending.deliver() }
         if let commit = effects.commit {
             entry.member.backend.state.apply(commit)
             replica.handle(.backendCommitted(commit), now: now)

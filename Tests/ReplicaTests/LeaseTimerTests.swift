@@ -16,7 +16,7 @@ import Testing
         try cluster.replica(id).machine.leaseCount
     }
 
-    private func renew(_ id: Int64, _ cluster: Cluster, by member: MemberID) throws -> ReplicaResponse? {
+    private func renew(_ id: Int64, _ cluster: Cluster, by member: MemberID) throws -> Asked.Response? {
         let asked = Asked()
         try cluster.give(.leaseRenew(id, asked), to: member)
         return asked.responses.first

@@ -14,7 +14,7 @@ import Testing
         let accepted = (1...17).count { second in
             membership.enqueue(
                 Membership.QueuedChange(
-                    list: ChangeList([.remove(2)]), requester: .local(Asked()), since: .second(Double(second))))
+                    list: ChangeList([.remove(2)]), requester: .local(Waiter()), since: .second(Double(second))))
         }
         #expect(accepted == 16)
         #expect(membership.takeChanges(before: .second(3)).count == 2)
@@ -22,14 +22,14 @@ import Testing
     }
 
     @Test mutating func aTransferSucceedsWhenItsTargetLeads() {
-        _ = membership.beginTransfer(to: 2, Asked(), now: .second(1))
+        _ = membership.beginTransfer(to: 2, Waiter(), now: .second(1))
         #expect(membership.leaderChanged(to: nil, now: .second(1)) == nil)
         #expect(membership.leaderChanged(to: 2, now: .second(1)) != nil)
         #expect(membership.takeTransfer() == nil)
     }
 
     @Test mutating func aTransferFailsAfterTooLongWithoutALeader() {
-        _ = membership.beginTransfer(to: 2, Asked(), now: .second(1))
+        _ = membership.beginTransfer(to: 2, Waiter(), now: .second(1))
         #expect(membership.takeFailedTransfer(leader: nil, timeout: .seconds(7), now: .second(8)) == nil)
         #expect(membership.takeFailedTransfer(leader: nil, timeout: .seconds(7), now: .second(8.001)) != nil)
     }

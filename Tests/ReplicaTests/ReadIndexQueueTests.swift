@@ -8,7 +8,7 @@ import Testing
     private var reads = ReadIndexQueue()
 
     private mutating func read(at second: Double) {
-        reads.enqueue(ConfirmableRequest(.read(Asked()), since: .second(second)))
+        reads.enqueue(ConfirmableRequest(.read(Waiter()), since: .second(second)))
     }
 
     @Test mutating func aReadWaitsForItsConfirmationAndItsEntry() {

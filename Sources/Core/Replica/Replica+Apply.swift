@@ -101,11 +101,11 @@ extension Replica {
             return
         }
         reportTimes(queued, until: now)
-        let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
+        let outcome = AppliedProposal(result: result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {
-            backend.schedule.holdUntilCompacted(PendingResponse(waiter: waiter, response: outcome))
+            backend.schedule.holdUntilCompacted(.compaction(waiter, outcome))
         } else {
-            respond(waiter, outcome)
+            respond(toProposal: waiter, .success(outcome))
         }
     }
 
@@ -155,11 +155,11 @@ extension Replica {
         }
         guard let waiter = requester else { return }
         if let error = result.error {
-            respond(waiter, .rejected(NodeError(error)))
+            respond(waiter, .failure(NodeError(error)))
         } else if isInForce {
-            respond(waiter, .membershipChanged(machine.members))
+            respond(waiter, .success(machine.members))
         } else {
-            respond(waiter, .rejected(.unhealthyCluster))
+            respond(waiter, .failure(.unhealthyCluster))
         }
     }
 

@@ -37,10 +37,9 @@ extension Replica {
     }
 
     /// Responds once everything applied so far is committed.
-    func commitToBackend(_ waiter: any ResponseWaiter) {
-        if isRepairing { return respond(waiter, .rejected(.stopped)) }
-        let response = PendingResponse(waiter: waiter, response: .committedToBackend)
-        if !backend.schedule.holdUntilCommitted(response) { respond(waiter, .rejected(.tooManyRequests)) }
+    func commitToBackend(_ waiter: any ResponseWaiter<Void>) {
+        if isRepairing { return respond(waiter, .failure(.stopped)) }
+        if !backend.schedule.holdUntilCommitted(.commit(waiter)) { respond(waiter, .failure(.tooManyRequests)) }
     }
 
     /// Continues a compaction and starts a commit when they are due.
@@ -76,7 +75,7 @@ extension Replica {
 
     private func report(_ completion: BackendSchedule.Completion) {
         if let logEvent = completion.logEvent { effects.logEvents.append(logEvent) }
-        effects.responses += completion.responses
+        completion.waiters.forEach(complete)
     }
 
     /// The changes that are not in the backend yet, for the last commit before the process ends. No commit may be in
@@ -115,14 +114,14 @@ extension Replica {
         }
     }
 
-    func defragment(_ waiter: any ResponseWaiter) {
-        if !backend.requestDefragmentation(waiter) { respond(waiter, .rejected(.tooManyRequests)) }
+    func defragment(_ waiter: any ResponseWaiter<String?>) {
+        if !backend.requestDefragmentation(waiter) { respond(waiter, .failure(.tooManyRequests)) }
     }
 
     func defragmented(_ outcome: DefragmentationOutcome) {
         let failure: String? = if case .failed(let reason) = outcome { reason } else { nil }
         // Report it as well, because the caller may be gone.
         if let failure { effects.logEvents.append(.note(.warning, "defragmentation failed: \(failure)")) }
-        for waiter in backend.endDefragmentation(outcome) { respond(waiter, .defragmented(failure: failure)) }
+        for waiter in backend.endDefragmentation(outcome) { respond(waiter, .success(failure)) }
     }
 }

@@ -32,17 +32,17 @@ extension Replica {
     }
 
     private func serve(_ request: PeerRequest, now: Instant) {
-        let requester = RequestOrigin.peer(request.from, run: request.run, number: request.number)
+        func origin<Value>() -> RequestOrigin<Value> { .peer(request.from, run: request.run, number: request.number) }
         switch request.body {
         case .propose(let entries): proposeForwarded(entries, of: request, now: now)
         case .changeMembership(let bytes):
             guard let changes = ChangeList(decoding: bytes) else {
                 return reject(request, .unhealthyCluster)
             }
-            changeMembership(changes.changes, requester, since: now)
-        case .renewLease(let id): ask(.renew(id), requester, since: now)
+            changeMembership(changes.changes, origin(), since: now)
+        case .renewLease(let id): ask(.renew(id, origin()), since: now)
         case .leaseTimeToLive(let id, let withKeys):
-            ask(.timeToLive(id, withKeys: withKeys), requester, since: now)
+            ask(.timeToLive(id, withKeys: withKeys, origin()), since: now)
         }
     }
 

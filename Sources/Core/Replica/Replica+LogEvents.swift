@@ -10,7 +10,9 @@ extension Replica {
     }
 
     /// Reports what an entry changed, if such changes are rare enough for the log.
-    func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: Instant) {
+    func report(
+        _ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter<AppliedProposal>)?, _ now: Instant
+    ) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
             .membershipChanged, .authenticated, .pluginsStored, .pluginLogin, .imported,
@@ -54,7 +56,7 @@ extension Replica {
                 lackedLeader: raft.leader == nil || proposals.hasLostLeader(since: queued.since)))
     }
 
-    private func requester(of entry: Entry, _ waiter: (any ResponseWaiter)?) -> Requester {
+    private func requester(of entry: Entry, _ waiter: (any ResponseWaiter<AppliedProposal>)?) -> Requester {
         switch Command.origin(of: entry.data) {
         case .core?: .automatic
         case .plugin?: .plugin

@@ -8,19 +8,19 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
-    func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: Instant) {
+    func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin<[Member]>, since: Instant) {
         let list = ChangeList(changes)
         // A new member could not get a snapshot of damaged data.
         guard let encoded = list.encoded, !integrity.isUnrepairable, serving.level != .nothing else {
-            return respond(requester, .rejected(.unhealthyCluster))
+            return reject(requester, .unhealthyCluster)
         }
         if raft.role == .leader {
             let change = Membership.QueuedChange(list: list, requester: requester, since: since)
-            if !membership.enqueue(change) { respond(requester, .rejected(.tooManyRequests)) }
+            if !membership.enqueue(change) { reject(requester, .tooManyRequests) }
             return
         }
         guard case .local(let waiter) = requester else {
-            return respond(requester, .rejected(.leaderChanged))
+            return reject(requester, .leaderChanged)
         }
         forward(.changeMembership(encoded), as: .changes(changes, waiter, since: since))
     }
@@ -32,7 +32,7 @@ extension Replica {
         while let next = membership.nextChange {
             if let error = rejection(of: next.list) {
                 membership.dequeueChange()
-                respond(next.requester, .rejected(error))
+                reject(next.requester, error)
                 continue
             }
             guard propose(next) else { return }
@@ -68,10 +68,10 @@ extension Replica {
             switch error {
             case .configChangePending, .notCommittedInTerm, .transferring, .notLeader: return false
             case .configChangeRejected(.learnerBehind):
-                respond(next.requester, .rejected(.learnerNotReady))
-            case .uncommittedFull: respond(next.requester, .rejected(.tooManyRequests))
+                reject(next.requester, .learnerNotReady)
+            case .uncommittedFull: reject(next.requester, .tooManyRequests)
             case .configChangeRejected, .payloadTooLarge, .emptyPayload:
-                respond(next.requester, .rejected(.unhealthyCluster))
+                reject(next.requester, .unhealthyCluster)
             }
             return true
         }
@@ -84,7 +84,7 @@ extension Replica {
             switch queued.requester {
             case .local(let waiter):
                 proposals.park(.changes(queued.list.changes, waiter, since: queued.since))
-            case .peer: respond(queued.requester, .rejected(.leaderChanged))
+            case .peer: reject(queued.requester, .leaderChanged)
             }
         }
     }
@@ -124,18 +124,18 @@ extension Replica {
 
     // MARK: Leadership transfer
 
-    func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter, now: Instant) {
-        if target == raft.id, raft.role == .leader { return respond(waiter, .leadershipTransferred) }
+    func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter<Void>, now: Instant) {
+        if target == raft.id, raft.role == .leader { return respond(waiter, .success(())) }
         do throws(TransferError) {
             try raft.transferLeadership(to: target)
             if let replaced = membership.beginTransfer(to: target, waiter, now: now) {
-                respond(replaced, .rejected(.transferTimedOut))
+                respond(replaced, .failure(.transferTimedOut))
             }
         } catch {
             switch error {
-            case .notLeader: respond(waiter, .rejected(.notLeader))
-            case .alreadyLeader: respond(waiter, .leadershipTransferred)
-            case .unknownMember, .notVoter: respond(waiter, .rejected(.badTransferTarget))
+            case .notLeader: respond(waiter, .failure(.notLeader))
+            case .alreadyLeader: respond(waiter, .success(()))
+            case .unknownMember, .notVoter: respond(waiter, .failure(.badTransferTarget))
             }
         }
     }
@@ -146,7 +146,7 @@ extension Replica {
             let waiter = membership.takeFailedTransfer(
                 leader: raft.leader, timeout: configuration.requestTimeout, now: now)
         else { return }
-        respond(waiter, .rejected(.transferTimedOut))
+        respond(waiter, .failure(.transferTimedOut))
     }
 
     /// Transfers leadership to the best follower. The node may stop when a new leader is known or an election timeout

@@ -50,10 +50,10 @@ extension Replica {
 
     /// Appends a command of the core. Without leadership the command is dropped, because only the leader issues such
     /// commands.
-    func proposeOwn(_ entry: [UInt8], waiter: (any ResponseWaiter)? = nil, now: Instant) {
+    func proposeOwn(_ entry: [UInt8], waiter: (any ResponseWaiter<AppliedProposal>)? = nil, now: Instant) {
         let proposal = Proposal(entry: entry, waiter: waiter)
         guard raft.role == .leader else {
-            if let waiter { respond(waiter, .rejected(.leaderChanged)) }
+            if let waiter { respond(toProposal: waiter, .failure(.leaderChanged)) }
             return
         }
         proposeHere(admitted([QueuedProposal(proposal: proposal, since: now)]))
@@ -110,7 +110,7 @@ extension Replica {
         let isLate = error == .timedOut || error == .timedOutByLeaderFailure
         for queued in batch {
             if isLate { reportTimes(queued, until: ticker.lastTick) }
-            if let waiter = queued.proposal.waiter { respond(waiter, .rejected(error)) }
+            if let waiter = queued.proposal.waiter { respond(toProposal: waiter, .failure(error)) }
         }
         // As in etcd, a request that never reached Raft does not count as a failed proposal.
         switch error {
@@ -165,10 +165,14 @@ extension Replica {
     func handle(_ response: PeerResponse, now: Instant) {
         if proposals.openNumbers(of: response).isEmpty { return }
         for request in proposals.receive(response, term: raft.term, retryAt: ticker.nextTick) {
-            if case .rejected(let error) = response.body {
-                reject(request, error)
-            } else if case .query(_, let waiter, _) = request {
-                respond(.local(waiter), response.body)
+            switch (request, response.body) {
+            case (_, .rejected(let error)): reject(request, error)
+            case (.query(.renew(_, let requester), _), .leaseRenewed(let seconds)):
+                respond(requester, seconds, as: PeerResponse.Body.leaseRenewed)
+            case (.query(.timeToLive(_, _, let requester), _), .leaseTimeToLive(let status)):
+                respond(requester, status, as: PeerResponse.Body.leaseTimeToLive)
+            // The tracker keeps a request that the leader's response does not match.
+            default: break
             }
         }
         if raft.leader != nil { leaderFound(now: now) }
@@ -183,8 +187,7 @@ extension Replica {
             switch request {
             case .proposal(let queued): proposals.enqueue(queued)
             case .read(let waiter, let since): reads.enqueue(ConfirmableRequest(.read(waiter), since: since))
-            case .query(let query, let waiter, let since):
-                ask(query, .local(waiter), since: since)
+            case .query(let query, let since): ask(query, since: since)
             case .changes(let changes, let waiter, let since):
                 changeMembership(changes, .local(waiter), since: since)
             }

@@ -11,9 +11,9 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    func read(_ waiter: any ResponseWaiter, now: Instant) {
+    func read(_ waiter: any ResponseWaiter<Term>, now: Instant) {
         guard reads.queuedCount < configuration.maxPendingReads else {
-            return respond(waiter, .rejected(.tooManyRequests))
+            return respond(toRead: waiter, .failure(.tooManyRequests))
         }
         reads.enqueue(ConfirmableRequest(.read(waiter), since: now))
     }
@@ -40,9 +40,8 @@ extension Replica {
     private func park(_ item: ConfirmableRequest) {
         switch item.kind {
         case .read(let waiter): proposals.park(.read(waiter, since: item.since))
-        case .query(let query, .local(let waiter)):
-            proposals.park(.query(query, waiter, since: item.since))
-        case .query(_, let requester): respond(requester, .rejected(.leaderChanged))
+        case .query(let query) where query.isLocal: proposals.park(.query(query, since: item.since))
+        case .query(let query): reject(query, .leaderChanged)
         }
     }
 
@@ -67,9 +66,8 @@ extension Replica {
         if let oldest = batch.first { backend.outgoingSnapshots.observe(now - oldest.since) }
         for item in batch {
             switch item.kind {
-            case .read(let waiter): respond(waiter, .readReady(term: raft.term))
-            case .query(let query, let requester):
-                confirmed(query, requester, since: item.since, now: now)
+            case .read(let waiter): respond(toRead: waiter, .success(raft.term))
+            case .query(let query): confirmed(query, since: item.since, now: now)
             }
         }
     }
@@ -77,83 +75,61 @@ extension Replica {
     // MARK: Leases
 
     /// Sends the request to the leader. If this member is the leader, it responds after a confirmation.
-    func ask(_ query: LeaderQuery, _ requester: RequestOrigin, since: Instant) {
+    func ask(_ query: LeaderQuery, since: Instant) {
         if raft.role == .leader {
-            reads.enqueue(ConfirmableRequest(.query(query, requester), since: since))
+            reads.enqueue(ConfirmableRequest(.query(query), since: since))
             return
         }
-        guard case .local(let waiter) = requester else {
-            return respond(requester, .rejected(.leaderChanged))
-        }
+        guard query.isLocal else { return reject(query, .leaderChanged) }
         let body: PeerRequest.Body =
             switch query {
-            case .renew(let id): .renewLease(id)
-            case .timeToLive(let id, let withKeys): .leaseTimeToLive(id, withKeys: withKeys)
+            case .renew(let id, _): .renewLease(id)
+            case .timeToLive(let id, let withKeys, _): .leaseTimeToLive(id, withKeys: withKeys)
             }
-        forward(body, as: .query(query, waiter, since: since))
+        forward(body, as: .query(query, since: since))
     }
 
-    private func confirmed(
-        _ query: LeaderQuery, _ requester: RequestOrigin, since: Instant, now: Instant
-    ) {
+    private func confirmed(_ query: LeaderQuery, since: Instant, now: Instant) {
         guard raft.role == .leader, hasAppliedInTerm else {
             // This member lost leadership while the request waited. Nothing has been done for it yet, so ask the next
             // leader.
-            return ask(query, requester, since: since)
+            return ask(query, since: since)
         }
         switch query {
-        case .renew(let id):
+        case .renew(let id, let requester):
             // A new leader starts to count leases one election timeout late (`promote`). That covers a confirmation
             // that took less than half an election timeout.
             if now - since > configuration.electionTimeout / 2, !canReadWithoutRound {
-                reads.enqueue(ConfirmableRequest(.query(query, requester), since: now))
+                reads.enqueue(ConfirmableRequest(.query(query), since: now))
                 return
             }
             renew(id, requester, since: since, now: now)
-        case .timeToLive(let id, let withKeys):
+        case .timeToLive(let id, let withKeys, let requester):
             let status = machine.leaseTimeToLive(
                 id, now: leases.time(at: now), withKeys: withKeys)
-            respond(requester, .leaseTimeToLive(status))
+            respond(requester, status, as: PeerResponse.Body.leaseTimeToLive)
         }
     }
 
-    private func renew(_ id: Int64, _ requester: RequestOrigin, since: Instant, now: Instant) {
+    private func renew(_ id: Int64, _ requester: RequestOrigin<Int64?>, since: Instant, now: Instant) {
         switch machine.leaseRenew(id, now: leases.time(at: now)) {
         case .renewed(let seconds):
             statistics.leasesRenewed &+= 1
-            respond(requester, .leaseRenewed(timeToLiveSeconds: seconds))
+            respond(requester, seconds, as: PeerResponse.Body.leaseRenewed)
         case .checkpointFirst(let command):
             proposeOwn(command, waiter: RenewalAfterCheckpoint(id, requester, since: now), now: now)
         case .notFound, .expired:
-            respond(requester, .leaseRenewed(timeToLiveSeconds: nil))
+            respond(requester, nil, as: PeerResponse.Body.leaseRenewed)
         case .notLeader:
-            respond(requester, .rejected(.leaderChanged))
+            reject(requester, .leaderChanged)
         }
     }
 
     /// Handles the result of the checkpoint that must precede a renewal.
-    func renewalCheckpointed(_ renewal: RenewalAfterCheckpoint, _ outcome: ReplicaResponse) {
-        if case .rejected(let error) = outcome {
-            return respond(renewal.requester, .rejected(error))
+    func renewalCheckpointed(_ renewal: RenewalAfterCheckpoint, _ outcome: Result<AppliedProposal, NodeError>) {
+        if case .failure(let error) = outcome {
+            return reject(renewal.requester, error)
         }
-        ask(.renew(renewal.id), renewal.requester, since: renewal.since)
-    }
-
-    /// Responds to a local client, or to the member that forwarded the request.
-    func respond(_ requester: RequestOrigin, _ body: PeerResponse.Body) {
-        switch requester {
-        case .local(let waiter):
-            switch body {
-            case .rejected(let error): respond(waiter, .rejected(error))
-            case .leaseRenewed(let seconds):
-                respond(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
-            case .leaseTimeToLive(let status): respond(waiter, .leaseTimeToLive(status))
-            }
-        case .peer(let peer, let run, let number):
-            effects.messages.append(
-                .response(
-                    PeerResponse(
-                        from: raft.id, to: peer, run: run, number: number, count: 1, body: body)))
-        }
+        ask(.renew(renewal.id, renewal.requester), since: renewal.since)
     }
 }

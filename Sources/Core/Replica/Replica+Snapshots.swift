@@ -104,7 +104,7 @@ extension Replica {
         for request in proposals.snapshotInstalled(term: installing.metadata.term) {
             reject(request, .timedOutByLeaderFailure)
         }
-        effects.responses += compacted
+        compacted.forEach(complete)
         membershipChanged()
         membership.snapshotInstalled(members: machine.members)
         serveReads(now: now)

@@ -76,23 +76,7 @@ extension Replica {
         // Without a leader, all reads that would have shared a round expire together and count once.
         if parked.contains(where: \.isRead) { statistics.slowReads &+= 1 }
         for request in parked { reject(request, error) }
-        for change in membership.takeChanges(before: deadline) { respond(change.requester, .rejected(error)) }
-    }
-
-    func reject(_ item: ConfirmableRequest, _ error: NodeError) {
-        switch item.kind {
-        case .read(let waiter): respond(waiter, .rejected(error))
-        case .query(_, let requester):
-            respond(requester, .rejected(error))
-        }
-    }
-
-    func reject(_ item: WaitingRequest, _ error: NodeError) {
-        switch item {
-        case .proposal(let queued): reject([queued], error)
-        case .read(let waiter, _), .query(_, let waiter, _), .changes(_, let waiter, _):
-            respond(waiter, .rejected(error))
-        }
+        for change in membership.takeChanges(before: deadline) { reject(change.requester, error) }
     }
 
     // MARK: Timers
@@ -155,7 +139,7 @@ extension Replica {
     /// Rejects all waiting requests. The host calls this once before it stops.
     package func rejectAll(_ error: NodeError) {
         rejectRequests(error)
-        for waiter in backend.takeDefragmentationWaiters() { respond(waiter, .rejected(error)) }
+        for waiter in backend.takeDefragmentationWaiters() { respond(waiter, .failure(error)) }
     }
 
     /// Rejects all waiting requests except those for a defragmentation.
@@ -164,8 +148,8 @@ extension Replica {
         for request in proposals.takeInFlight() { reject(request, error) }
         for request in reads.takeAll() { reject(request, error) }
         for request in proposals.takeParked() { reject(request, error) }
-        for queued in membership.takeChanges() { respond(queued.requester, .rejected(error)) }
-        if let waiter = membership.takeTransfer() { respond(waiter, .rejected(error)) }
-        for pending in backend.schedule.takeAllWaiters() { respond(pending.waiter, .rejected(error)) }
+        for queued in membership.takeChanges() { reject(queued.requester, error) }
+        if let waiter = membership.takeTransfer() { respond(waiter, .failure(error)) }
+        for waiter in backend.schedule.takeAllWaiters() { reject(waiter, error) }
     }
 }

@@ -104,27 +104,27 @@ package final class Replica {
             proposals.enqueue(QueuedProposal(proposal: proposal, since: now))
         case .read(let waiter): read(waiter, now: now)
         case .leaseRenew(let id, let waiter):
-            ask(.renew(id), .local(waiter), since: now)
+            ask(.renew(id, .local(waiter)), since: now)
         case .leaseTimeToLive(let id, let withKeys, let waiter):
-            ask(.timeToLive(id, withKeys: withKeys), .local(waiter), since: now)
+            ask(.timeToLive(id, withKeys: withKeys, .local(waiter)), since: now)
         case .leaseKeys(let id, let user, let limit, let waiter):
-            respond(waiter, .leaseKeys(machine.leaseKeys(id, for: user, atMost: limit)))
+            respond(waiter, .success(machine.leaseKeys(id, for: user, atMost: limit)))
         case .leaseAccess(let id, let user, let waiter):
-            respond(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
+            respond(waiter, .success(machine.mayUse(lease: id, by: user)))
         case .dryRun(let entry, let waiter):
-            respond(waiter, .dryRun(backend.isInstalling ? nil : machine.dryRun(entry)))
-        case .leases(let user, let waiter): respond(waiter, .leases(machine.leaseIDs(for: user)))
+            respond(waiter, .success(backend.isInstalling ? nil : machine.dryRun(entry)))
+        case .leases(let user, let waiter): respond(waiter, .success(machine.leaseIDs(for: user)))
         case .nextLeases(let limit, let waiter):
-            respond(waiter, .nextLeases(machine.nextLeases(limit, now: leases.time(at: now))))
-        case .members(let waiter): respond(waiter, .members(machine.members))
-        case .alarms(let waiter): respond(waiter, .alarms(Alarm.onTheWire(machine.alarms)))
+            respond(waiter, .success(machine.nextLeases(limit, now: leases.time(at: now))))
+        case .members(let waiter): respond(waiter, .success(machine.members))
+        case .alarms(let waiter): respond(waiter, .success(Alarm.onTheWire(machine.alarms)))
         case .changeMembership(let changes, let waiter):
             changeMembership(changes, .local(waiter), since: now)
         case .transferLeadership(let target, let waiter):
             transferLeadership(to: target, waiter, now: now)
         case .commitToBackend(let waiter): commitToBackend(waiter)
         case .appliedLog(let index, let waiter):
-            respond(waiter, awaitsSnapshot || isDamaged ? .rejected(.stopped) : .appliedLog(appliedLog(from: index)))
+            respond(waiter, awaitsSnapshot || isDamaged ? .failure(.stopped) : .success(appliedLog(from: index)))
         case .archived(let index): backend.archived(through: index)
         case .defragment(let waiter): defragment(waiter)
         case .received(let message): receive(message, now: now)
@@ -269,19 +269,12 @@ package final class Replica {
         machine.demote()
         if soft.role != .leader { rejectQueuedChanges() }
         reviewStanding(now)
-        if let waiter = membership.leaderChanged(to: soft.leader, now: now) { respond(waiter, .leadershipTransferred) }
+        if let waiter = membership.leaderChanged(to: soft.leader, now: now) { respond(waiter, .success(())) }
         if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }
         guard stopDeadline != nil, soft.role != .leader else { return }
         effects.isStopped = true
         // The last member of a cluster that is being stopped has no majority, and that is no error.
         effects.logEvents.removeAll { if case .leaderLost(_, _, .noMajority) = $0 { true } else { false } }
-    }
-
-    func respond(_ waiter: any ResponseWaiter, _ response: ReplicaResponse) {
-        if let follower = waiter as? RenewalAfterCheckpoint {
-            return renewalCheckpointed(follower, response)
-        }
-        effects.responses.append(PendingResponse(waiter: waiter, response: response))
     }
 }
 

@@ -90,11 +90,10 @@ extension Simulation {
             trace.note(now, 3, member.id.rawValue, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }
         }
-        for pending in effects.responses {
-            guard let waiter = pending.waiter as? OperationWaiter else { continue }
-            let wasAnswered = waiter.isAnswered.exchange(true, ordering: .relaxed)
-            checker.require(!wasAnswered, "operation \(waiter.number) gets two responses")
-            responded(waiter.number, pending.response, member, process)
+        for pending in effects.responses { pending.deliver() }
+        for response in inbox.take() {
+            checker.require(!response.isRepeated, "operation \(response.operation) gets two responses")
+            responded(response.operation, response.result, member, process)
         }
         if let pending = effects.commit { enqueue(.commit(pending), member, process) }
         for request in effects.snapshots { enqueue(.copy(request), member, process) }

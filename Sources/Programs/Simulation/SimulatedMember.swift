@@ -8,7 +8,6 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
-import Synchronization
 
 /// A job of the log writer. Jobs run in order.
 enum LogJob {
@@ -173,18 +172,4 @@ final class SimulatedMember {
         snapshots.removeAll { $0.metadata.index <= backend.state.appliedIndex }
         backend.state = .lost
     }
-
-}
-
-/// Receives the response to one operation. Called once, or never if the process ends.
-final class OperationWaiter: ResponseWaiter {
-    let number: UInt64
-    let isAnswered = Atomic(false)
-
-    init(number: UInt64) { self.number = number }
-
-    var loopIndex: Int { 0 }
-
-    /// The simulator's host takes the responses directly from the effects.
-    func replicaResponded(_ response: ReplicaResponse) {}
 }

@@ -102,6 +102,7 @@ package final class Simulation {
 
     // Workload.
     var active: [UInt64: Operation] = [:]
+    let inbox = ResponseInbox()
     var nextOperation: UInt64 = 1
     var issued = 0
     var nextLease: Int64 = 1

@@ -41,23 +41,28 @@ extension Simulation {
         trace.write(now, "c\(client ?? -1) #\(number) \(kind.name) -> m\(member.id) floor \(operation.floor)")
         active[number] = operation
         schedule(.clientTimeout(number), after: knobs.clientTimeout)
-        let waiter = OperationWaiter(number: number)
+        func waiter<Value: Sendable>(_ outcome: @escaping @Sendable (Value) -> ResponseInbox.Outcome)
+            -> any ResponseWaiter<Value>
+        {
+            inbox.waiter(for: number, outcome)
+        }
         if let plain = kind.command(number) {
             let (command, caller) = entry(plain, by: user, at: member)
             // The plugins that the member has at this moment evaluate the request.
             let activation = member.process?.replica.machine.plugins.activation ?? 0
             checker.asked[number] = (kind, caller, activation)
             let evaluated = Command.evaluated(command, under: activation)
-            return post(.propose(Proposal(entry: evaluated, waiter: waiter)), to: member)
+            return post(.propose(Proposal(entry: evaluated, waiter: waiter { .applied($0) })), to: member)
         }
         switch kind {
-        case .keepAlive(let lease): post(.leaseRenew(lease, waiter), to: member)
-        case .timeToLive(let lease): post(.leaseTimeToLive(lease, withKeys: false, waiter), to: member)
-        case .members: post(.members(waiter), to: member)
-        case .change(let changes): post(.changeMembership(changes, waiter), to: member)
-        case .transfer(let target): post(.transferLeadership(to: target, waiter), to: member)
+        case .keepAlive(let lease): post(.leaseRenew(lease, waiter { .leaseRenewed($0) }), to: member)
+        case .timeToLive(let lease):
+            post(.leaseTimeToLive(lease, withKeys: false, waiter { .leaseTimeToLive($0) }), to: member)
+        case .members: post(.members(waiter { _ in .unchecked }), to: member)
+        case .change(let changes): post(.changeMembership(changes, waiter { .membershipChanged($0) }), to: member)
+        case .transfer(let target): post(.transferLeadership(to: target, waiter { _ in .unchecked }), to: member)
         case .read(_, let isSerializable, _):
-            guard isSerializable else { return post(.read(waiter), to: member) }
+            guard isSerializable else { return post(.read(waiter { .readReady($0) }), to: member) }
             if let process = member.process, !process.isPaused { serve(operation, member, process) }
         case .put, .add, .delete, .swap, .grant, .revoke, .compact, .users, .plugins, .script: break
         }
@@ -130,39 +135,39 @@ extension Simulation {
     // MARK: Responses
 
     func responded(
-        _ number: UInt64, _ response: ReplicaResponse, _ member: SimulatedMember, _ process: MemberProcess
+        _ number: UInt64, _ response: Result<ResponseInbox.Outcome, NodeError>, _ member: SimulatedMember,
+        _ process: MemberProcess
     ) {
         guard let operation = active[number] else { return }
         checker.operationsAnswered += 1
         trace.note(now, 9, number)
         switch response {
-        case .applied(let result, let index, let term):
-            strict?.acknowledged(operation, result, index: index, term: term)
+        case .success(.applied(let applied)):
+            let result = applied.result
+            strict?.acknowledged(operation, result, index: applied.index, term: applied.term)
             if mistake != nil, result.error == nil { checkWrite(operation, revision: result.revision, on: member) }
             noteLeases(operation, result)
-            trace.write(now, "#\(number) applied at \(index), revision \(result.revision)")
+            trace.write(now, "#\(number) applied at \(applied.index), revision \(result.revision)")
             if result.error == .conflict, !isQuiet, scriptRandom.chance(700) { count(on: member) }
-        case .readReady(let term):
+        case .success(.readReady(let term)):
             checkRead(on: member, process)
             strict?.confirmed(operation, term: term, applied: process.replica.machine.appliedIndex)
             return serve(operation, member, process)
-        case .leaseRenewed(let seconds):
+        case .success(.leaseRenewed(let seconds)):
             if case .keepAlive(let lease) = operation.kind {
                 checker.renewed(operation, lease: lease, seconds: seconds)
                 if seconds == nil { liveLeases.removeAll { $0 == lease } }
             }
             trace.write(now, "#\(number) renewed for \(String(describing: seconds))")
-        case .leaseTimeToLive(let status):
+        case .success(.leaseTimeToLive(let status)):
             if case .timeToLive(let lease) = operation.kind {
                 checker.reportedTimeToLive(operation, lease: lease, status)
             }
-        case .membershipChanged(let list): membershipChanged(operation, list)
-        case .rejected(let error):
+        case .success(.membershipChanged(let list)): membershipChanged(operation, list)
+        case .failure(let error):
             strict?.rejected(operation, error)
             trace.write(now, "#\(number) rejected: \(error)")
-        case .leaseKeys, .leaseAccess, .dryRun, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
-            .committedToBackend, .appliedLog, .defragmented:
-            break
+        case .success(.unchecked): break
         }
         active[number] = nil
         finish(operation)

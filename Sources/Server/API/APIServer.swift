@@ -190,7 +190,7 @@ private final class StartupRead: ResponseWaiter {
     /// Nil until the replica responds.
     var isConfirmed: Bool? { outcome.withLock { $0 } }
 
-    func replicaResponded(_ response: ReplicaResponse) {
-        if case .readReady = response { outcome.withLock { $0 = true } } else { outcome.withLock { $0 = false } }
+    func replicaResponded(_ response: Result<UInt64, NodeError>) {
+        if case .success = response { outcome.withLock { $0 = true } } else { outcome.withLock { $0 = false } }
     }
 }

@@ -327,7 +327,7 @@ package final class Node: Sendable {
 
     /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no response.
     package func propose(
-        _ entry: [UInt8], waiter: (any ResponseWaiter)?, _ scheduler: (any TurnScheduler)? = nil
+        _ entry: [UInt8], waiter: (any ResponseWaiter<AppliedProposal>)?, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         // Count the bytes before queueing them: the replica subtracts them as soon as it takes the entry.
         let size = UInt64(entry.count)
@@ -343,26 +343,26 @@ package final class Node: Sendable {
 
     /// Asks when a linearizable read may be served. Not needed while `status.readsNeedNoRound` is true.
     package func confirmRead(
-        _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ waiter: any ResponseWaiter<Term>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.read(waiter), scheduler)
     }
 
     package func leaseRenew(
-        _ id: Int64, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, _ waiter: any ResponseWaiter<Int64?>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseRenew(id, waiter), scheduler)
     }
 
     package func leaseTimeToLive(
-        _ id: Int64, withKeys: Bool, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, withKeys: Bool, _ waiter: any ResponseWaiter<LeaseStatus?>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseTimeToLive(id, withKeys: withKeys, waiter), scheduler)
     }
 
     /// The keys of a lease, according to the entries applied on this member.
     package func leaseKeys(
-        _ id: Int64, for user: String, atMost limit: Int, _ waiter: any ResponseWaiter,
+        _ id: Int64, for user: String, atMost limit: Int, _ waiter: any ResponseWaiter<LeaseKeys?>,
         _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseKeys(id, user: user, atMost: limit, waiter), scheduler)
@@ -371,55 +371,55 @@ package final class Node: Sendable {
     /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this
     /// member.
     package func leaseAccess(
-        _ id: Int64, user: AuthName, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, user: AuthName, _ waiter: any ResponseWaiter<Bool>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
     }
 
     /// What an entry would do, according to the entries applied on this member.
-    package func dryRun(_ entry: [UInt8], _ waiter: any ResponseWaiter) -> Bool {
+    package func dryRun(_ entry: [UInt8], _ waiter: any ResponseWaiter<DryRunResult?>) -> Bool {
         mailbox.offer(.dryRun(entry, waiter))
     }
 
     /// Users and roles. `status.replicated.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 
-    package func leases(for user: AuthName?, _ waiter: any ResponseWaiter) -> Bool {
+    package func leases(for user: AuthName?, _ waiter: any ResponseWaiter<[Int64]?>) -> Bool {
         mailbox.offer(.leases(for: user, waiter))
     }
 
     /// The leases that expire next unless they are renewed. Only the leader knows them.
-    package func nextLeases(_ limit: Int, _ waiter: any ResponseWaiter) -> Bool {
+    package func nextLeases(_ limit: Int, _ waiter: any ResponseWaiter<[EndingLease]?>) -> Bool {
         mailbox.offer(.nextLeases(limit, waiter))
     }
 
-    package func members(_ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
+    package func members(_ waiter: any ResponseWaiter<[Member]>, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
         turns.offer(.members(waiter), scheduler)
     }
 
-    package func alarms(_ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
+    package func alarms(_ waiter: any ResponseWaiter<[Alarm]>, _ scheduler: (any TurnScheduler)? = nil) -> Bool {
         turns.offer(.alarms(waiter), scheduler)
     }
 
     /// Adds, removes or promotes a member. The response holds the members after the change.
     package func changeMembership(
-        _ change: MembershipChange, _ waiter: any ResponseWaiter
+        _ change: MembershipChange, _ waiter: any ResponseWaiter<[Member]>
     ) -> Bool {
         mailbox.offer(.changeMembership([change], waiter))
     }
 
     /// Transfers leadership to another voter. Only the leader can do this.
-    package func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter) -> Bool {
+    package func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter<Void>) -> Bool {
         mailbox.offer(.transferLeadership(to: target, waiter))
     }
 
     /// Completes once everything applied is in the backend.
-    package func commitToBackend(_ waiter: any ResponseWaiter) -> Bool {
+    package func commitToBackend(_ waiter: any ResponseWaiter<Void>) -> Bool {
         mailbox.offer(.commitToBackend(waiter))
     }
 
     /// The applied entries from an index on, as far as the log has them in memory.
-    package func appliedLog(from index: LogIndex, _ waiter: any ResponseWaiter) -> Bool {
+    package func appliedLog(from index: LogIndex, _ waiter: any ResponseWaiter<AppliedLog>) -> Bool {
         mailbox.offer(.appliedLog(from: index, waiter))
     }
 
@@ -427,7 +427,7 @@ package final class Node: Sendable {
     package func noteArchived(_ index: LogIndex) { _ = mailbox.offer(.archived(index), wakes: false) }
 
     /// Returns the free pages of the backend's file to the file system.
-    package func defragment(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.defragment(waiter)) }
+    package func defragment(_ waiter: any ResponseWaiter<String?>) -> Bool { mailbox.offer(.defragment(waiter)) }
 
     /// A reader of committed records for one thread.
     package func makeReader() throws(BackendError) -> LMDBRecordReader {

@@ -405,7 +405,7 @@ final class ReplicaDriver {
     private func queue(_ batch: [PendingResponse]) {
         if responses.count == 1, responses[0].isEmpty { return responses[0] = batch }
         for pending in batch {
-            let loop = pending.waiter.loopIndex
+            let loop = pending.loopIndex
             precondition(responses.indices.contains(loop), "response for loop \(loop) of \(responses.count)")
             if responses[loop].isEmpty { responses[loop].reserveCapacity(batch.count) }
             responses[loop].append(pending)

@@ -180,5 +180,5 @@ final class Scrubber: Sendable {
 private final class ConversionWaiter: ResponseWaiter {
     let loopIndex = 0
 
-    func replicaResponded(_ response: ReplicaResponse) {}
+    func replicaResponded(_ response: Result<String?, NodeError>) {}
 }

@@ -8,32 +8,40 @@ import MoonraftStateMachine
 /// One input of the replica.
 package enum ReplicaInput: Sendable {
     case propose(Proposal)
-    case read(any ResponseWaiter)
-    case leaseRenew(Int64, any ResponseWaiter)
-    case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter)
+    /// Responds with the term once a linearizable read may be served from the store.
+    case read(any ResponseWaiter<Term>)
+    /// Responds with the new time to live in seconds, or with nil if the lease does not exist.
+    case leaseRenew(Int64, any ResponseWaiter<Int64?>)
+    case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter<LeaseStatus?>)
     /// The keys of a lease, according to the entries applied on this member.
-    case leaseKeys(Int64, user: String, atMost: Int, any ResponseWaiter)
+    /// The response is nil if the lease does not exist.
+    case leaseKeys(Int64, user: String, atMost: Int, any ResponseWaiter<LeaseKeys?>)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
-    case leaseAccess(Int64, user: AuthName, any ResponseWaiter)
+    case leaseAccess(Int64, user: AuthName, any ResponseWaiter<Bool>)
     /// Checks an entry against the applied state, without proposing it.
-    case dryRun([UInt8], any ResponseWaiter)
+    /// The response is nil while the member installs a snapshot.
+    case dryRun([UInt8], any ResponseWaiter<DryRunResult?>)
     /// The ids of all leases. The user is nil while authentication is off.
-    case leases(for: AuthName?, any ResponseWaiter)
+    /// The response is nil if the user lacks permission to list them.
+    case leases(for: AuthName?, any ResponseWaiter<[Int64]?>)
     /// The leases that expire next, as this member knows them.
-    case nextLeases(Int, any ResponseWaiter)
-    case members(any ResponseWaiter)
-    case alarms(any ResponseWaiter)
+    /// The response is nil unless this member is the leader.
+    case nextLeases(Int, any ResponseWaiter<[EndingLease]?>)
+    case members(any ResponseWaiter<[Member]>)
+    case alarms(any ResponseWaiter<[Alarm]>)
     /// The changes take effect together, through a joint configuration, or not at all.
-    case changeMembership([MembershipChange], any ResponseWaiter)
-    case transferLeadership(to: MemberID, any ResponseWaiter)
+    /// Responds with the members after the change.
+    case changeMembership([MembershipChange], any ResponseWaiter<[Member]>)
+    case transferLeadership(to: MemberID, any ResponseWaiter<Void>)
     /// Completes once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
-    case commitToBackend(any ResponseWaiter)
+    case commitToBackend(any ResponseWaiter<Void>)
     /// The applied entries from this index on, as far as the log still has them.
-    case appliedLog(from: LogIndex, any ResponseWaiter)
+    case appliedLog(from: LogIndex, any ResponseWaiter<AppliedLog>)
     /// The archive of backups has the entries up to this index.
     case archived(LogIndex)
     /// Completes once the backend's free pages have been returned to the file system.
-    case defragment(any ResponseWaiter)
+    /// The response is the reason why the file was not rebuilt; nil if it was.
+    case defragment(any ResponseWaiter<String?>)
     /// A message from a peer. The transport has authenticated the sender.
     case received(PeerMessage)
     /// A part of a message has arrived from a peer.
@@ -111,9 +119,9 @@ package struct Proposal: Sendable {
     /// An encoded `Command`.
     package let entry: [UInt8]
     /// Nil when no client waits, as for the core's own commands.
-    package let waiter: (any ResponseWaiter)?
+    package let waiter: (any ResponseWaiter<AppliedProposal>)?
 
-    package init(entry: [UInt8], waiter: (any ResponseWaiter)?) {
+    package init(entry: [UInt8], waiter: (any ResponseWaiter<AppliedProposal>)?) {
         self.entry = entry
         self.waiter = waiter
     }

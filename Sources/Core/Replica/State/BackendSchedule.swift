@@ -7,7 +7,7 @@ import MoonraftStorage
 struct BackendSchedule {
     /// What has reached the backend.
     struct Completion {
-        var responses: [PendingResponse]
+        var waiters: [CommitWaiter]
         /// The report about a compaction whose records are all deleted.
         var logEvent: NodeLogEvent?
     }
@@ -46,11 +46,11 @@ struct BackendSchedule {
     private var entriesSinceCompactionStep = 0
 
     /// Waiters for a physical compaction whose records are not all deleted yet.
-    private var compactionWaiters: [PendingResponse] = []
+    private var compactionWaiters: [CommitWaiter] = []
     /// Waiters that need everything applied so far in the backend.
-    private var commitWaiters: [PendingResponse] = []
+    private var commitWaiters: [CommitWaiter] = []
     /// Waiters whose deletions or state are in the commit in progress.
-    private var committingWaiters: [PendingResponse] = []
+    private var committingWaiters: [CommitWaiter] = []
 
     init(_ configuration: ReplicaConfiguration, appliedIndex: LogIndex, isCompacting: Bool) {
         self.configuration = configuration
@@ -111,12 +111,12 @@ struct BackendSchedule {
     /// Makes the next commit due at once.
     mutating func requestCommit() { nextCommit = .distantPast }
 
-    /// Holds a response until the next commit has ended. The one in progress may not hold everything applied.
+    /// Holds a request until the next commit has ended. The one in progress may not hold everything applied.
     ///
     /// - Returns: false if too many requests wait.
-    mutating func holdUntilCommitted(_ response: PendingResponse) -> Bool {
+    mutating func holdUntilCommitted(_ waiter: CommitWaiter) -> Bool {
         guard commitWaiters.count < configuration.maxCommitWaiters else { return false }
-        commitWaiters.append(response)
+        commitWaiters.append(waiter)
         requestCommit()
         return true
     }
@@ -135,13 +135,13 @@ struct BackendSchedule {
 
     /// Takes the place of a commit if the backend already has everything.
     mutating func skipCommit(now: Instant) -> Completion {
-        Completion(responses: takeCoveredWaiters(), logEvent: isCompacting ? nil : endCompaction(now: now))
+        Completion(waiters: takeCoveredWaiters(), logEvent: isCompacting ? nil : endCompaction(now: now))
     }
 
     mutating func committed(now: Instant) -> Completion {
         endCommit()
         let logEvent = compaction?.isCommitting == true ? endCompaction(now: now) : nil
-        return Completion(responses: exchange(&committingWaiters, with: []), logEvent: logEvent)
+        return Completion(waiters: exchange(&committingWaiters, with: []), logEvent: logEvent)
     }
 
     /// Ends the commit in progress without completing its waiters.
@@ -161,8 +161,8 @@ struct BackendSchedule {
 
     /// A snapshot has replaced the state, so nothing in memory waits for a commit any more.
     ///
-    /// - Returns: the responses that waited for a compaction of the old state.
-    mutating func restart(at index: LogIndex) -> [PendingResponse] {
+    /// - Returns: the requests that waited for a compaction of the old state.
+    mutating func restart(at index: LogIndex) -> [CommitWaiter] {
         unfrozenEntries = 0
         unfrozenBytes = 0
         releasedIndex = index
@@ -170,13 +170,13 @@ struct BackendSchedule {
         return exchange(&compactionWaiters, with: [])
     }
 
-    mutating func takeAllWaiters() -> [PendingResponse] {
+    mutating func takeAllWaiters() -> [CommitWaiter] {
         exchange(&committingWaiters, with: []) + exchange(&compactionWaiters, with: [])
             + exchange(&commitWaiters, with: [])
     }
 
     /// The waiters that a commit of the present state completes.
-    private mutating func takeCoveredWaiters() -> [PendingResponse] {
+    private mutating func takeCoveredWaiters() -> [CommitWaiter] {
         let compacted = isCompacting ? [] : exchange(&compactionWaiters, with: [])
         return compacted + exchange(&commitWaiters, with: [])
     }
@@ -195,7 +195,7 @@ struct BackendSchedule {
         compaction = latest
     }
 
-    mutating func holdUntilCompacted(_ response: PendingResponse) { compactionWaiters.append(response) }
+    mutating func holdUntilCompacted(_ waiter: CommitWaiter) { compactionWaiters.append(waiter) }
 
     /// - Parameter isScanning: whether the compaction only looks for records so far, which needs no pause.
     mutating func compactionStepped(hasMore: Bool, isScanning: Bool, now: Instant) {

@@ -33,8 +33,8 @@ struct BackendWork {
     private(set) var installation: Installation?
     private let maxDefragmentationWaiters: Int
     /// The requests that the next defragmentation completes, and those that the running one does.
-    private var nextDefragmentation: [any ResponseWaiter] = []
-    private var runningDefragmentation: [any ResponseWaiter] = []
+    private var nextDefragmentation: [any ResponseWaiter<String?>] = []
+    private var runningDefragmentation: [any ResponseWaiter<String?>] = []
     private var autoCompactor: AutoCompactor
     private var quotaCompactor: QuotaCompactor
     /// The last entry that the archive of backups has; nil without an archive. The log keeps it and the later ones if it can.
@@ -93,8 +93,8 @@ struct BackendWork {
         return installation?.metadata
     }
 
-    /// - Returns: the responses that waited for a compaction of the old state.
-    mutating func endInstallation() -> [PendingResponse] {
+    /// - Returns: the requests that waited for a compaction of the old state.
+    mutating func endInstallation() -> [CommitWaiter] {
         guard let done = installation.take(), done.isLoading else {
             preconditionFailure("an installation ends before it has begun")
         }
@@ -106,7 +106,7 @@ struct BackendWork {
     var isDefragmenting: Bool { !runningDefragmentation.isEmpty }
 
     /// - Returns: false if too many requests wait.
-    mutating func requestDefragmentation(_ waiter: any ResponseWaiter) -> Bool {
+    mutating func requestDefragmentation(_ waiter: any ResponseWaiter<String?>) -> Bool {
         guard nextDefragmentation.count < maxDefragmentationWaiters else { return false }
         nextDefragmentation.append(waiter)
         return true
@@ -121,14 +121,14 @@ struct BackendWork {
     }
 
     /// Returns the requests that the outcome completes. Those of an interrupted defragmentation wait for the next one.
-    mutating func endDefragmentation(_ outcome: DefragmentationOutcome) -> [any ResponseWaiter] {
+    mutating func endDefragmentation(_ outcome: DefragmentationOutcome) -> [any ResponseWaiter<String?>] {
         let waiters = exchange(&runningDefragmentation, with: [])
         guard outcome == .interrupted else { return waiters }
         nextDefragmentation = waiters + nextDefragmentation
         return []
     }
 
-    mutating func takeDefragmentationWaiters() -> [any ResponseWaiter] {
+    mutating func takeDefragmentationWaiters() -> [any ResponseWaiter<String?>] {
         exchange(&nextDefragmentation, with: []) + exchange(&runningDefragmentation, with: [])
     }
 

@@ -6,17 +6,19 @@ import MoonraftStateMachine
 /// The changes of members and of the leader that are under way, and what this member has told its disk, its operator and
 /// its cluster about the members. The members themselves belong to the state machine.
 struct Membership {
+    typealias TransferWaiter = any ResponseWaiter<Void>
+
     /// A change that waits until the leader can propose it.
     struct QueuedChange {
         var list: ChangeList
-        var requester: RequestOrigin
+        var requester: RequestOrigin<[Member]>
         var since: Instant
     }
 
     /// A leadership transfer that a client requested.
     private struct Transfer {
         var target: MemberID
-        var waiter: any ResponseWaiter
+        var waiter: TransferWaiter
         var since: Instant
     }
 
@@ -84,27 +86,25 @@ struct Membership {
     // MARK: Leadership transfer
 
     /// - Returns: the client of the transfer that this one replaces.
-    mutating func beginTransfer(to target: MemberID, _ waiter: any ResponseWaiter, now: Instant) -> (
-        any ResponseWaiter
-    )? {
+    mutating func beginTransfer(to target: MemberID, _ waiter: TransferWaiter, now: Instant) -> TransferWaiter? {
         exchange(&transfer, with: Transfer(target: target, waiter: waiter, since: now))?.waiter
     }
 
     /// - Returns: the client whose transfer has succeeded.
-    mutating func leaderChanged(to leader: MemberID?, now: Instant) -> (any ResponseWaiter)? {
+    mutating func leaderChanged(to leader: MemberID?, now: Instant) -> TransferWaiter? {
         management.roleChanged(now: now)
         return transfer?.target == leader ? takeTransfer() : nil
     }
 
     /// Call it while Raft runs no transfer. The client's has failed if another member leads, or none has for too long.
-    mutating func takeFailedTransfer(leader: MemberID?, timeout: Duration, now: Instant) -> (any ResponseWaiter)? {
+    mutating func takeFailedTransfer(leader: MemberID?, timeout: Duration, now: Instant) -> TransferWaiter? {
         guard let transfer, leader != transfer.target, leader != nil || now - transfer.since > timeout else {
             return nil
         }
         return takeTransfer()
     }
 
-    mutating func takeTransfer() -> (any ResponseWaiter)? { transfer.take()?.waiter }
+    mutating func takeTransfer() -> TransferWaiter? { transfer.take()?.waiter }
 
     // MARK: This member
 

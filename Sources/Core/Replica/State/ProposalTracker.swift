@@ -1,6 +1,7 @@
 import DequeModule
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Follows the requests of this member from their arrival to their outcome. Each is in exactly one of five places:
 /// `queued`, `appended`, `uncertain`, `tagged` or `parked`. The caller must respond to every request that it takes out.
@@ -96,7 +97,7 @@ struct ProposalTracker {
                 // it has postponed a write because of its quota.
                 if sent.term == term { backOff(term: term, until: retryAt) }
                 park(sent.request)
-            case (_, .rejected), (.query(.renew, _, _), .leaseRenewed), (.query(.timeToLive, _, _), .leaseTimeToLive):
+            case (_, .rejected), (.query(.renew, _), .leaseRenewed), (.query(.timeToLive, _), .leaseTimeToLive):
                 completed.append(sent.request)
             default:
                 // The response does not match the request. No correct leader sends this. Keep waiting.
@@ -186,7 +187,7 @@ struct ProposalTracker {
     }
 
     /// The client of this member that waits for the applied membership change.
-    mutating func takeChange(index: LogIndex, term: Term, tag: EntryTag?) -> (any ResponseWaiter)? {
+    mutating func takeChange(index: LogIndex, term: Term, tag: EntryTag?) -> (any ResponseWaiter<[Member]>)? {
         // The change may have replaced a proposal.
         _ = takeOwn(index: index, term: term)
         guard let tag, case .changes(_, let waiter, _)? = take(tag) else { return nil }

@@ -6,22 +6,30 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 /// Who sent a request: a client of this member, or another member on behalf of its own client.
-enum RequestOrigin: Sendable {
-    case local(any ResponseWaiter)
+enum RequestOrigin<Value: Sendable>: Sendable {
+    case local(any ResponseWaiter<Value>)
     case peer(MemberID, run: UInt64, number: UInt64)
 }
 
 /// A request that only a leader may serve, after it has confirmed its leadership.
 enum LeaderQuery {
-    case renew(Int64)
-    case timeToLive(Int64, withKeys: Bool)
+    case renew(Int64, RequestOrigin<Int64?>)
+    case timeToLive(Int64, withKeys: Bool, RequestOrigin<LeaseStatus?>)
+
+    /// Whether a client of this member has sent it.
+    var isLocal: Bool {
+        switch self {
+        case .renew(_, .local), .timeToLive(_, _, .local): true
+        case .renew(_, .peer), .timeToLive(_, _, .peer): false
+        }
+    }
 }
 
 /// A request that is served once leadership has been confirmed after its arrival.
 struct ConfirmableRequest {
     enum Kind {
-        case read(any ResponseWaiter)
-        case query(LeaderQuery, RequestOrigin)
+        case read(any ResponseWaiter<Term>)
+        case query(LeaderQuery)
     }
 
     var kind: Kind
@@ -36,14 +44,14 @@ struct ConfirmableRequest {
 /// A request of this member that waits for a leader, or for the outcome. It holds all that is needed to repeat it.
 enum WaitingRequest {
     case proposal(QueuedProposal)
-    case read(any ResponseWaiter, since: Instant)
-    case query(LeaderQuery, any ResponseWaiter, since: Instant)
-    case changes([MembershipChange], any ResponseWaiter, since: Instant)
+    case read(any ResponseWaiter<Term>, since: Instant)
+    case query(LeaderQuery, since: Instant)
+    case changes([MembershipChange], any ResponseWaiter<[Member]>, since: Instant)
 
     var since: Instant {
         switch self {
         case .proposal(let proposal): proposal.since
-        case .read(_, let since), .query(_, _, let since), .changes(_, _, let since): since
+        case .read(_, let since), .query(_, let since), .changes(_, _, let since): since
         }
     }
 
@@ -52,13 +60,20 @@ enum WaitingRequest {
     var isQuery: Bool { if case .query = self { true } else { false } }
 }
 
+/// A request that waits for a commit to the backend.
+enum CommitWaiter {
+    case commit(any ResponseWaiter<Void>)
+    /// A physical compaction, which has been applied.
+    case compaction(any ResponseWaiter<AppliedProposal>, AppliedProposal)
+}
+
 /// Repeats a renewal after the checkpoint that must precede it has been applied. Only the replica uses it.
 final class RenewalAfterCheckpoint: ResponseWaiter {
     let id: Int64
-    let requester: RequestOrigin
+    let requester: RequestOrigin<Int64?>
     let since: Instant
 
-    init(_ id: Int64, _ requester: RequestOrigin, since: Instant) {
+    init(_ id: Int64, _ requester: RequestOrigin<Int64?>, since: Instant) {
         self.id = id
         self.requester = requester
         self.since = since
@@ -66,7 +81,7 @@ final class RenewalAfterCheckpoint: ResponseWaiter {
 
     var loopIndex: Int { -1 }
 
-    func replicaResponded(_ response: ReplicaResponse) {
+    func replicaResponded(_ response: Result<AppliedProposal, NodeError>) {
         preconditionFailure("a renewal's checkpoint completed outside the replica")
     }
 }

@@ -95,17 +95,16 @@ extension Admission {
             case .success(nil): return found(nil)
             case .failure(let status): return resume(status)
             }
-            let query = PendingQuery(loopIndex: context.loop.index) { response in
+            let query = PendingQuery<LeaseStatus?>(loopIndex: context.loop.index) { response in
                 switch response {
-                case .leaseTimeToLive(let status):
+                case .success(let status):
                     found(
                         status.map {
                             PluginLease(
                                 ttl: $0.grantedTTLSeconds, remaining: $0.remainingSeconds ?? 0, keyCount: keys.count,
                                 keys: keys.isComplete ? keys.keys : nil)
                         })
-                case .rejected(let error): resume(RPCStatus(error))
-                default: preconditionFailure("a query for the time to live of a lease got \(response)")
+                case .failure(let error): resume(RPCStatus(error))
                 }
             }
             if !context.node.leaseTimeToLive(id, withKeys: false, query, context.turns) { resume(.tooManyRequests) }

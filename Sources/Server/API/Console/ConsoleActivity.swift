@@ -102,8 +102,8 @@ private final class LeaseStatusCollector: ResponseWaiter {
 
     var latest: [EndingLease] { leases.withLock { $0 } }
 
-    func replicaResponded(_ response: ReplicaResponse) {
-        guard case .nextLeases(let found) = response else { return }
+    func replicaResponded(_ response: Result<[EndingLease]?, NodeError>) {
+        guard case .success(let found) = response else { return }
         leases.withLock { $0 = found ?? [] }
     }
 }

@@ -91,8 +91,7 @@ final class DryRunCall {
         if space == .full || space == .exceedsShare { return finish(.noSpace) }
         let node = context.node
         request.ask(windowBytes: ProposalWindow.bytes(of: entry, costing: cost), { node.dryRun(entry, $0) }) {
-            [self] response in
-            guard case .dryRun(let result) = response else { throw RPCStatus.unexpected(response) }
+            [self] result in
             guard let result else { throw RPCStatus.installingSnapshot }
             checked(result)
         }

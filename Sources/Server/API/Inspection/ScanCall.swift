@@ -108,11 +108,11 @@ final class ScanCall {
             lease -= 1
             return SharedLease(id: lease, ttlSeconds: seconds, lifetimeSeconds: seconds)
         }
-        let query = PendingQuery(loopIndex: request.context.loop.index) { [self] response in
+        let query = PendingQuery<DryRunResult?>(loopIndex: request.context.loop.index) { [self] response in
             switch response {
-            case .dryRun(let result?): _ = note(requirements.outcome(result.unmet).decisions, about: key)
-            case .rejected(let error): failure = RPCStatus(error)
-            default: failure = .installingSnapshot
+            case .success(let result?): _ = note(requirements.outcome(result.unmet).decisions, about: key)
+            case .failure(let error): failure = RPCStatus(error)
+            case .success(nil): failure = .installingSnapshot
             }
             finishOne()
         }

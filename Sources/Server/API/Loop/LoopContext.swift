@@ -140,12 +140,11 @@ final class LoopContext {
                 error == nil ? confirmRead(waitingSince: since, body) : body(error)
             }
         }
-        let query = PendingQuery(loopIndex: loop.index) { response in
+        let query = PendingQuery<UInt64>(loopIndex: loop.index) { response in
             switch response {
-            case .readReady: body(nil)
-            case .rejected(.tooManyRequests): confirmLater()
-            case .rejected(let error): body(error)
-            default: preconditionFailure("a read got the response \(response)")
+            case .success: body(nil)
+            case .failure(.tooManyRequests): confirmLater()
+            case .failure(let error): body(error)
             }
         }
         if !node.confirmRead(query, turns) { confirmLater() }
@@ -168,12 +167,8 @@ final class LoopContext {
         ofLease id: Int64, for user: String = "", atMost limit: Int,
         _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void
     ) {
-        let query = PendingQuery(loopIndex: loop.index) { response in
-            switch response {
-            case .leaseKeys(let keys): body(.success(keys))
-            case .rejected(let error): body(.failure(RPCStatus(error)))
-            default: preconditionFailure("a query for the keys of a lease got \(response)")
-            }
+        let query = PendingQuery<LeaseKeys?>(loopIndex: loop.index) { response in
+            body(response.mapError { RPCStatus($0) })
         }
         progress.offer(waitingSince: loop.now) { [node, turns] in
             node.leaseKeys(id, for: user, atMost: limit, query, turns)

@@ -12,9 +12,7 @@ final class LoopResponses: ResponseSink {
 
     init(_ loop: ServerLoop) {
         outbox = LoopOutbox(loop) { responses in
-            for index in responses.indices {
-                responses[index].waiter.replicaResponded(responses[index].response)
-            }
+            for index in responses.indices { responses[index].deliver() }
         }
     }
 
@@ -22,22 +20,22 @@ final class LoopResponses: ResponseSink {
 }
 
 /// Waits for a response from the replica. `body` gets it on the event loop.
-final class PendingQuery: ResponseWaiter, @unchecked Sendable {
+final class PendingQuery<Value: Sendable>: ResponseWaiter, @unchecked Sendable {
     // Unchecked: it travels to the replica and back. The event loop that creates it is the owner.
     private let owner = ThreadOwner()
     let loopIndex: Int
     /// The client, for changes that are logged with their requester.
     let requester: String?
-    private let body: (ReplicaResponse) -> Void
+    private let body: (Result<Value, NodeError>) -> Void
 
-    init(loopIndex: Int, requester: String? = nil, _ body: @escaping (ReplicaResponse) -> Void) {
+    init(loopIndex: Int, requester: String? = nil, _ body: @escaping (Result<Value, NodeError>) -> Void) {
         owner.assertCurrent()
         self.loopIndex = loopIndex
         self.requester = requester
         self.body = body
     }
 
-    func replicaResponded(_ response: ReplicaResponse) {
+    func replicaResponded(_ response: Result<Value, NodeError>) {
         owner.assertCurrent()
         body(response)
     }

@@ -118,11 +118,6 @@ extension RPCStatus {
         }
     }
 
-    /// The replica's response does not match the query.
-    static func unexpected(_ response: ReplicaResponse) -> RPCStatus {
-        RPCStatus(.internal, "moonraft: unexpected response \(response)")
-    }
-
     /// A unary request that cannot be decoded, with grpc-go's error message.
     static func undecodable(_ error: DecodeError) -> RPCStatus {
         RPCStatus(.internal, "grpc: error unmarshalling request: \(error.message)")

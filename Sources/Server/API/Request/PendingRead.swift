@@ -48,13 +48,12 @@ final class PendingRead: ResponseWaiter, @unchecked Sendable {
         message.withUnsafeBytes { request.evaluateAgain($0) }
     }
 
-    func replicaResponded(_ response: ReplicaResponse) {
-        if case .rejected(.tooManyRequests) = response { return confirmLater() }
+    func replicaResponded(_ response: Result<UInt64, NodeError>) {
+        if case .failure(.tooManyRequests) = response { return confirmLater() }
         request.call.spent(.readIndex, from: since, to: request.call.now)
         switch response {
-        case .readReady: request.call.schedule(resume)
-        case .rejected(let error): request.reject(RPCStatus(error), about: about())
-        default: preconditionFailure("a read got the response \(response)")
+        case .success: request.call.schedule(resume)
+        case .failure(let error): request.reject(RPCStatus(error), about: about())
         }
     }
 }

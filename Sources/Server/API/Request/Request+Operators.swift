@@ -26,44 +26,35 @@ extension Request {
     /// Sends a query to the replica. `body` gets the response on this loop. An error ends the request.
     ///
     /// - Parameter rejected: called with the error before the request ends.
-    func ask(
-        requester: String? = nil, _ question: (PendingQuery) -> Bool,
+    func ask<Value: Sendable>(
+        requester: String? = nil, _ question: (any ResponseWaiter<Value>) -> Bool,
         rejected: @escaping (RPCStatus) -> Void = { _ in },
-        _ body: @escaping (ReplicaResponse) throws -> Void
+        _ body: @escaping (Value) throws -> Void
     ) {
         func reject(_ error: any Error) {
             let status = RPCStatus(error)
             rejected(status)
             self.reject(status)
         }
-        let query = PendingQuery(loopIndex: context.loop.index, requester: requester) { response in
-            do {
-                switch response {
-                case .rejected(let error): throw error
-                case .applied(let result, _, _):
-                    if let error = result.error { throw error }
-                    try body(response)
-                default: try body(response)
-                }
-            } catch {
-                reject(error)
-            }
+        let query = PendingQuery<Value>(loopIndex: context.loop.index, requester: requester) { response in
+            do { try body(response.get()) } catch { reject(error) }
         }
         if !question(query) { reject(RPCStatus.tooManyRequests) }
     }
 
     /// The same for a query whose work may grow with the number of leases or of their keys. Such queries occupy the replica as
     /// large writes do, so they wait with these.
-    func ask(
-        isCostly: Bool, _ question: @escaping (PendingQuery) -> Bool, _ body: @escaping (ReplicaResponse) throws -> Void
+    func ask<Value: Sendable>(
+        isCostly: Bool, _ question: @escaping (any ResponseWaiter<Value>) -> Bool,
+        _ body: @escaping (Value) throws -> Void
     ) {
         isCostly ? ask(windowBytes: ProposalWindow.queryBytes, question, body) : ask(question, body)
     }
 
     /// The same for a query that takes this much of the window.
-    func ask(
-        windowBytes: Int, _ question: @escaping (PendingQuery) -> Bool,
-        _ body: @escaping (ReplicaResponse) throws -> Void
+    func ask<Value: Sendable>(
+        windowBytes: Int, _ question: @escaping (any ResponseWaiter<Value>) -> Bool,
+        _ body: @escaping (Value) throws -> Void
     ) {
         let window = context.proposals
         window.wait(for: windowBytes, call) { slot in

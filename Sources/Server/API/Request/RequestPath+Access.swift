@@ -49,14 +49,13 @@ extension RequestPath {
         _ id: Int64, _ user: SignedInUser?, _ call: ServerCall, _ body: @escaping (RPCStatus?) -> Void
     ) {
         guard let user, !user.permissions.isRoot else { return body(nil) }
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+        let query = PendingQuery<Bool>(loopIndex: context.loop.index) { [self] response in
             switch response {
-            case .leaseAccess(isAllowed: true): body(nil)
-            case .leaseAccess:
+            case .success(true): body(nil)
+            case .success(false):
                 logDenial(call, .leaseKeepAlive, user.name, rule: Request.leaseRule)
                 body(.permissionDenied)
-            case .rejected(let error): body(RPCStatus(error))
-            default: body(.unexpected(response))
+            case .failure(let error): body(RPCStatus(error))
             }
         }
         if !context.node.leaseAccess(id, user: user.name, query, context.turns) { body(.tooManyRequests) }

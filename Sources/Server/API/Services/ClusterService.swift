@@ -95,8 +95,8 @@ final class ClusterService {
             throw ApplyError.memberNotFound
         }
         let node = context.node
-        request.ask(requester: request.requester, { node.changeMembership(change, $0) }, rejected: rejected) { result in
-            guard case .membershipChanged(let members) = result else { throw RPCStatus.unexpected(result) }
+        request.ask(requester: request.requester, { node.changeMembership(change, $0) }, rejected: rejected) {
+            members in
             request.respond(response(members.map(\.proto)))
         }
     }
@@ -118,8 +118,7 @@ final class ClusterService {
         let list: Etcdserverpb_MemberListRequest = try decodeMessage(message)
         request.admit(.memberList, message) { [context] request, _ in
             request.whenReadable(serializable: !list.linearizable) {
-                request.ask({ context.node.members($0, context.turns) }) { result in
-                    guard case .members(let members) = result else { throw RPCStatus.unexpected(result) }
+                request.ask({ context.node.members($0, context.turns) }) { members in
                     var response = Etcdserverpb_MemberListResponse()
                     response.header = context.generatedHeader(revision: 0)
                     response.members = members.map(\.proto)

@@ -50,7 +50,7 @@ final class KeepAliveStream: CallHandler {
     private func renew(_ id: Int64, _ call: ServerCall, _ trail: AuditTrail?) {
         _ = call.proveIdentity()
         let place = responses.enter()
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+        let query = PendingQuery<Int64?>(loopIndex: context.loop.index) { [self] response in
             responses.evaluated(place) { [self] in responded(id, response, call, trail) }
         }
         if !context.node.leaseRenew(id, query, context.turns) {
@@ -65,11 +65,11 @@ final class KeepAliveStream: CallHandler {
     }
 
     private func responded(
-        _ id: Int64, _ response: ReplicaResponse, _ call: ServerCall, _ trail: AuditTrail?
+        _ id: Int64, _ response: Result<Int64?, NodeError>, _ call: ServerCall, _ trail: AuditTrail?
     ) {
         outstanding -= 1
         switch response {
-        case .leaseRenewed(let seconds):
+        case .success(let seconds):
             // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)
             context.header.append(
@@ -78,9 +78,7 @@ final class KeepAliveStream: CallHandler {
             message.int64(3, seconds ?? 0)
             message.bytes.withUnsafeBytes { call.send($0) }
             trail?.completed(.ok)
-        case .rejected(let error): end(call, RPCStatus(error), trail)
-        default:
-            preconditionFailure("a renewal got the response \(response)")
+        case .failure(let error): end(call, RPCStatus(error), trail)
         }
         if outstanding == Self.maxOutstanding / 2, call.isWritable { call.resumeReceiving() }
         if isHalfClosed && outstanding == 0 { call.finish(.ok) }

@@ -37,8 +37,7 @@ final class LeaseService {
             request.ask(
                 isCostly: withKeys != 0,
                 { context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0, context.turns) }
-            ) { response in
-                guard case .leaseTimeToLive(let lease) = response else { throw RPCStatus.unexpected(response) }
+            ) { lease in
                 Self.readable(lease?.keys ?? [], of: id, request) { keys in
                     var body = ByteWriter(capacity: 64)
                     body.int64(2, id)
@@ -77,8 +76,7 @@ final class LeaseService {
     func leases(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try LeaseNumbers.decode(message)
         request.admit(.leaseLeases, message) { [context] request, _ in
-            request.ask(isCostly: true, { context.node.leases(for: request.user?.name, $0) }) { response in
-                guard case .leases(let found) = response else { throw RPCStatus.unexpected(response) }
+            request.ask(isCostly: true, { context.node.leases(for: request.user?.name, $0) }) { found in
                 guard let ids = found else {
                     request.reportRejection()
                     throw RPCStatus.permissionDenied

@@ -26,8 +26,7 @@ final class MaintenanceService {
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_StatusRequest = try decodeMessage(message)
         request.admit(.status, message) { [self] request, _ in
-            request.ask({ context.node.alarms($0, context.turns) }) { [self] response in
-                guard case .alarms(let alarms) = response else { throw RPCStatus.unexpected(response) }
+            request.ask({ context.node.alarms($0, context.turns) }) { [self] alarms in
                 request.respond(statusResponse(alarms).encoded)
             }
         }
@@ -96,8 +95,7 @@ final class MaintenanceService {
     func hash(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_HashRequest = try decodeMessage(message)
         request.admit(.hash, message) { [context] request, _ in
-            request.ask(context.node.commitToBackend) { result in
-                guard case .committedToBackend = result else { throw RPCStatus.unexpected(result) }
+            request.ask(context.node.commitToBackend) { _ in
                 guard request.call.isOpen else { throw RPCStatus.abandoned }
                 request.onBackend { [counters = context.sharedCounters] backend throws -> UInt32 in
                     let start = Instant.now
@@ -152,8 +150,7 @@ final class MaintenanceService {
     func defragment(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_DefragmentRequest = try decodeMessage(message)
         request.admit(.defragment, message) { [context] request, _ in
-            request.ask(context.node.defragment) { result in
-                guard case .defragmented(let failure) = result else { throw RPCStatus.unexpected(result) }
+            request.ask(context.node.defragment) { failure in
                 if let failure { throw RPCStatus(.failedPrecondition, failure) }
                 var response = Etcdserverpb_DefragmentResponse()
                 response.header = context.generatedHeader()
@@ -190,8 +187,7 @@ final class MaintenanceService {
     func moveLeader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let move: Etcdserverpb_MoveLeaderRequest = try decodeMessage(message)
         request.admit(.moveLeader, message) { [context] request, _ in
-            request.ask({ context.node.transferLeadership(to: MemberID(move.targetID), $0) }) { response in
-                guard case .leadershipTransferred = response else { throw RPCStatus.unexpected(response) }
+            request.ask({ context.node.transferLeadership(to: MemberID(move.targetID), $0) }) { _ in
                 // As in etcd, only this response has no header.
                 request.respond(Etcdserverpb_MoveLeaderResponse().encoded)
             }

@@ -45,11 +45,10 @@ final class SnapshotStream: CallHandler {
 
     /// Commits the backend first, as etcd does, so that the snapshot contains all acknowledged writes.
     private func begin(_ call: ServerCall) {
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+        let query = PendingQuery<Void>(loopIndex: context.loop.index) { [self] response in
             switch response {
-            case .committedToBackend: copy(call)
-            case .rejected(let error): reject(call, RPCStatus(error))
-            default: preconditionFailure("a commit got the response \(response)")
+            case .success: copy(call)
+            case .failure(let error): reject(call, RPCStatus(error))
             }
         }
         if !context.node.commitToBackend(query) { reject(call, .tooManyRequests) }

@@ -173,17 +173,18 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     func finished(_ proposal: FinishedProposal) { times = ProposalTimes(proposal: proposal, finishedAt: .now) }
 
-    func replicaResponded(_ response: ReplicaResponse) {
+    func replicaResponded(_ response: Result<AppliedProposal, NodeError>) {
         context.loop.assertOwner()
         switch response {
-        case .applied(let result, let index, let term):
-            complete(result, at: Request.LogPosition(revision: result.revision, index: index, term: term))
-        case .rejected(.tooManyRequests): proposeLater()
-        case .rejected(let error):
+        case .success(let applied):
+            let position = Request.LogPosition(
+                revision: applied.result.revision, index: applied.index, term: applied.term)
+            complete(applied.result, at: position)
+        case .failure(.tooManyRequests): proposeLater()
+        case .failure(let error):
             noteTimes(index: nil)
             request.trail?.failed(with: error)
             fail(RPCStatus(error))
-        default: preconditionFailure("a command got the response \(response)")
         }
     }
 

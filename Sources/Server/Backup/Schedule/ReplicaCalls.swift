@@ -7,13 +7,13 @@ import MoonraftThreads
 
 /// Calls that block until the replica responds, for the threads of the archive.
 struct ReplicaCalls {
-    private final class Waiter: ResponseWaiter {
+    private final class Waiter<Value: Sendable>: ResponseWaiter {
         let loopIndex = 0
-        private let body: @Sendable (ReplicaResponse) -> Void
+        private let body: @Sendable (Result<Value, NodeError>) -> Void
 
-        init(_ body: @escaping @Sendable (ReplicaResponse) -> Void) { self.body = body }
+        init(_ body: @escaping @Sendable (Result<Value, NodeError>) -> Void) { self.body = body }
 
-        func replicaResponded(_ response: ReplicaResponse) { body(response) }
+        func replicaResponded(_ response: Result<Value, NodeError>) { body(response) }
     }
 
     /// Longest time for this member to catch up with the cluster.
@@ -33,22 +33,19 @@ struct ReplicaCalls {
 
     /// The backend, once it has everything that is applied now.
     func committedBackend() throws -> Backend {
-        try ask(node.commitToBackend)
+        try ask { node.commitToBackend($0) }
         return try wait(for: node.onBackend)
     }
 
     func appliedLog(from index: LogIndex) throws -> AppliedLog {
-        guard case .appliedLog(let log) = try ask({ node.appliedLog(from: index, $0) }) else {
-            throw ArchiveError("the replica has not sent its log")
-        }
-        return log
+        try ask { node.appliedLog(from: index, $0) }
     }
 
     @discardableResult
-    private func ask(_ request: (any ResponseWaiter) -> Bool) throws -> ReplicaResponse {
-        let response: ReplicaResponse = try wait { request(Waiter($0)) }
-        if case .rejected = response { throw Self.behind }
-        return response
+    private func ask<Value: Sendable>(_ request: (Waiter<Value>) -> Bool) throws -> Value {
+        let response: Result<Value, NodeError> = try wait { request(Waiter($0)) }
+        guard case .success(let value) = response else { throw Self.behind }
+        return value
     }
 
     private func wait<Value: Sendable>(for request: (@escaping @Sendable (Value) -> Void) -> Bool) throws -> Value {
