@@ -66,7 +66,7 @@ import Testing
 
     @Test mutating func aCompactionPausesAtAFullBatchOfDeletions() {
         work.schedule.beginCompaction()
-        #expect(work.schedule.isCompactionStepDue(pendingDeletions: 999, now: .second(1)))
-        #expect(!work.schedule.isCompactionStepDue(pendingDeletions: 1000, now: .second(1)))
+        let isDue = [999, 1000].map { work.schedule.isCompactionStepDue(pendingDeletions: $0, now: .second(1)) }
+        #expect(isDue == [true, false])
     }
 }

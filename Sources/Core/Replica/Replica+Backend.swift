@@ -32,8 +32,7 @@ extension Replica {
     var backendWake: Instant {
         // Reporting paused work as due would keep the host awake.
         if awaitsSnapshot { return .distantFuture }
-        let deletions = machine.pendingDeletions
-        return backend.schedule.nextWake(pendingDeletions: deletions)
+        return backend.schedule.nextWake(pendingDeletions: machine.pendingDeletions)
     }
 
     /// Responds once everything applied so far is committed.
@@ -45,14 +44,12 @@ extension Replica {
     /// Continues a compaction and starts a commit when they are due.
     func advanceBackend(_ now: Instant) {
         if awaitsSnapshot { return }
-        var deletions = machine.pendingDeletions
-        if backend.schedule.isCompactionStepDue(pendingDeletions: deletions, now: now) {
+        if backend.schedule.isCompactionStepDue(pendingDeletions: machine.pendingDeletions, now: now) {
             statistics.compactionSteps += 1
             let hasMore = machine.compactionStep(maxKeys: configuration.compactionBatch)
             backend.schedule.compactionStepped(hasMore: hasMore, isScanning: machine.store.compactionScans, now: now)
-            deletions = machine.pendingDeletions
         }
-        if effects.commit == nil, backend.schedule.takeDueCommit(pendingDeletions: deletions, now: now) {
+        if effects.commit == nil, backend.schedule.takeDueCommit(pendingDeletions: machine.pendingDeletions, now: now) {
             commitBackend(now)
         }
     }

@@ -64,28 +64,28 @@ struct BackendSchedule {
 
     // MARK: What is due
 
-    // Every turn asks these. They are inlined, because a call would copy the whole value out of the replica.
+    // Every turn asks these. They are `mutating` only to avoid copying the whole value out of the replica.
 
-    @inline(__always) func nextWake(pendingDeletions: Int) -> Instant {
+    mutating func nextWake(pendingDeletions: Int) -> Instant {
         if isBatch(pendingDeletions) { return isCommitting ? .distantFuture : .distantPast }
-        let step = isCompacting ? nextCompactionStep : .distantFuture
+        let step = isCompacting ? nextCompactionStep() : .distantFuture
         guard !isCommitting, unfrozenEntries > 0 || !commitWaiters.isEmpty else { return step }
         return min(step, nextCommit)
     }
 
-    @inline(__always) func isCompactionStepDue(pendingDeletions: Int, now: Instant) -> Bool {
-        isCompacting && now >= nextCompactionStep && !isBatch(pendingDeletions)
+    mutating func isCompactionStepDue(pendingDeletions: Int, now: Instant) -> Bool {
+        isCompacting && now >= nextCompactionStep() && !isBatch(pendingDeletions)
     }
 
     /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the
     /// backend holds in memory until it commits. A large commit would also delay the log's writes to the disk. Under
     /// load the batch grows, so that a compaction deletes faster than clients write.
-    @inline(__always) private func isBatch(_ deletions: Int) -> Bool {
+    private mutating func isBatch(_ deletions: Int) -> Bool {
         deletions >= max(configuration.compactionBatch, 2 * min(unfrozenEntries, configuration.backendBatchRecords))
     }
 
     /// A compaction must delete at least twice as fast as clients write, however late their writes are.
-    @inline(__always) private var nextCompactionStep: Instant {
+    private mutating func nextCompactionStep() -> Instant {
         entriesSinceCompactionStep >= configuration.compactionBatch / 2
             ? compactionPausesUntil : max(compactionPausesUntil, compactionGivesWayUntil)
     }
