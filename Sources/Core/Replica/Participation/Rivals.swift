@@ -58,10 +58,11 @@ struct Rivals {
     private(set) var all: [Rival] = []
     private(set) var concession = Standing.Concession.none
     /// The rival because of which this member serves nobody. Nil for a relayed concession.
-    private(set) var winner: Rival?
+    private(set) var winner: Rival? { didSet { hasWinner = winner != nil } }
+    private var hasWinner = false
 
     /// Each turn asks, so it must not copy the winner.
-    @inline(__always) var mayServe: Bool { concession == .none && winner?.id == nil }
+    @inline(__always) var mayServe: Bool { concession == .none && !hasWinner }
 
     /// - Returns: whether the process was not known as a rival.
     mutating func meet(_ rival: Rival) -> Bool {
