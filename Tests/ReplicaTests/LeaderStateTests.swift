@@ -44,6 +44,12 @@ import Testing
         #expect(conclude(absent: [], at: 61) == .timedOut(waitingFor: 3))
     }
 
+    @Test mutating func aLeaderThatIsElectedAgainRestartsTheWaitOfAnActivation() {
+        #expect(conclude(absent: [3], at: 1) == nil)
+        state = LeaderState(after: state)
+        #expect(conclude(absent: [3], at: 3) == nil)
+    }
+
     @Test mutating func lagIsReportedOnlyWhenItChanges() {
         let lag = state.updateLag(of: [(2, 7)], lastIndex: 10, now: .second(1))
         #expect(lag == [FollowerLag(member: 2, entries: 3, since: .second(1))])

@@ -13,7 +13,7 @@ struct LeaderState {
         case timedOut(waitingFor: MemberID)
     }
 
-    /// The activation that this member last saw in progress.
+    /// The activation in progress. A new leader restarts its timeout.
     private struct Activation {
         let id: UInt64
         let since: Instant
@@ -48,7 +48,6 @@ struct LeaderState {
         // The next tick compares with what the host was told.
         reportedLag = previous.reportedLag
         logAges = previous.logAges
-        activation = previous.activation
     }
 
     mutating func firstEntryApplied(term: Term) {
