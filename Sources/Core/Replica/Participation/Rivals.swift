@@ -58,11 +58,10 @@ struct Rivals {
     private(set) var all: [Rival] = []
     private(set) var concession = Standing.Concession.none
     /// The rival because of which this member serves nobody. Nil for a relayed concession.
-    private(set) var winner: Rival? { didSet { hasWinner = winner != nil } }
-    private var hasWinner = false
+    private(set) var winner: Rival?
 
-    /// Each turn asks, so it must not copy the winner.
-    @inline(__always) var mayServe: Bool { concession == .none && !hasWinner }
+    /// Each proposal asks. It is stored, because computing it would copy all of `Participation` out of the replica.
+    private(set) var mayServe = true
 
     /// - Returns: whether the process was not known as a rival.
     mutating func meet(_ rival: Rival) -> Bool {
@@ -85,6 +84,7 @@ struct Rivals {
 
     /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.
     mutating func decide(_ own: Standing, hasPeerConceded: Bool, now: Instant) {
+        defer { mayServe = concession == .none && winner == nil }
         all.removeAll { now > $0.seenAt + Self.lifetime }
         winner = all.first { !$0.isOutvoted(by: own) && own.loses(to: $0.standing, isRivalOlder: $0.isOlder) }
         concession = winner != nil ? .direct : hasPeerConceded ? .relayed : .none
