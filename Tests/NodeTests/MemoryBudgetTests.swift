@@ -22,5 +22,14 @@ import Testing
         #expect(MemoryBudget.cgroupLimit { _ in nil } == nil)
     }
 
+    @Test(arguments: [64, 100, 256, 512, 2048, 65_536]) func thePartsAddUpToTheBudgetAtMost(mebibytes: Int) {
+        let budget = MemoryBudget(bytes: mebibytes << 20)
+        let queues = [budget.maxBacklog, budget.retainedEntries, budget.proposals, budget.events, budget.recentRecords]
+        for index in [0, budget.index / 2, budget.index] {
+            let pool = budget.pool(indexBytesInUse: index)
+            #expect(queues.reduce(index + pool, +) <= budget.bytes && budget.builtResponse < pool)
+        }
+    }
+
     @Test func aTinyBudgetCountsAsTheSmallestOne() { #expect(MemoryBudget(bytes: 1).bytes == MemoryBudget.minBytes) }
 }

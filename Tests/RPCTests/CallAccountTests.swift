@@ -101,11 +101,11 @@ import Testing
         for byte in [1, 2] as [UInt8] { call.send([byte]) }
         call.finish(RPCStatus(.aborted, ""), trailers: [("a", "b")])
         _ = try server.output()
-        #expect(transport.seen.isEmpty && server.loop.bufferedBytes == 12)
+        #expect(transport.seen.isEmpty && server.usage.responses == 12)
         transport.isWritable = true
         call.transportIsWritable()
         _ = try server.output()
-        #expect(transport.seen == ["[1]", "[2]", "aborted 1"] && server.loop.bufferedBytes == 0)
+        #expect(transport.seen == ["[1]", "[2]", "aborted 1"] && server.usage.responses == 0)
         #expect(server.service.events == ["half closed", "closed aborted"])
     }
 
@@ -118,6 +118,6 @@ import Testing
         for _ in 0..<2 { call.cancel() }
         _ = try server.output()
         #expect(transport.seen.isEmpty && server.service.events == ["draining", "closed cancelled"])
-        #expect(server.loop.bufferedBytes == 0 && server.loop.statistics.handled.reduce(0, +) == 1)
+        #expect(server.usage.responses == 0 && server.loop.statistics.handled.reduce(0, +) == 1)
     }
 }

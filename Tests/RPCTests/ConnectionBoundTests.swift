@@ -48,7 +48,7 @@ import Testing
         #expect(try server.lines() == ["3: reset 3"] && server.service.messages.isEmpty)
         server.service.calls.first?.resumeReceiving()
         #expect(try server.lines() == ["1: window 1000"] && server.service.messages == [zeros(995)])
-        #expect(server.loop.partialBytes == 0)
+        #expect(server.usage.calls == 0)
     }
 
     @Test func aHeaderListMayHaveExactlyItsLimit() throws {
@@ -73,43 +73,20 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func incompleteMessagesAreLimitedAndGivenBack(perLoop: Bool) throws {
-        let server = try EmbeddedServer {
-            if perLoop { $0.maxPartialBytesPerLoop = 300 } else { $0.maxPartialBytesPerConnection = 300 }
-        }
-        try server.sendHello()
-        for stream in [1, 3, 5] as [UInt32] {
-            try server.request(stream, EmbeddedServer.unary)
-            try server.send(data(stream, Array(grpcMessage(zeros(1000)).prefix(stream == 5 ? 1 : 150))))
-        }
-        let rejection = "5: grpc-status=8 grpc-message=grpc: too many bytes of incomplete request messages"
-        #expect(try server.lines() == [rejection, "5: reset 0"])
-        #expect(try server.loop.partialBytes == 300 && server.http2().partialBytes == 300)
-        try server.send(RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(8)))
-        #expect(try server.loop.partialBytes == 150 && server.http2().partialBytes == 150)
-        try server.http2().closeNow()
-        #expect(server.loop.partialBytes == 0 && server.loop.metadataBytes == 0)
-    }
-
-    @Test(arguments: [false, true]) func aClientThatDoesNotReadStillGetsResponsesBelowFourKibibytes(perLoop: Bool)
-        throws
-    {
-        let server = try EmbeddedServer {
-            if perLoop { $0.maxBufferedBytesPerLoop = 10_000 } else { $0.maxBufferedBytesPerConnection = 10_000 }
-            $0.writeBufferHighWaterBytes = 100
-        }
+    @Test func aClientThatDoesNotReadStillGetsResponsesBelowFourKibibytes() throws {
+        let server = try EmbeddedServer { $0.maxBufferedBytesPerConnection = 10_000 }
         try server.sendHello(window: 0)
         let calls = try (0..<6).map { try server.call(2 * $0 + 1) }
-        var room: [Bool] = []
+        var capacity: [Bool] = []
         // Each response has a prefix of five bytes.
         for (call, size) in zip(calls, [4995, 4995, 4096, 4096, 4095]) {
-            room.append(call.hasRoom)
+            capacity.append(call.hasCapacity)
             call.respond(zeros(size))
         }
         calls.last?.respond(zeros(4096), hadRoom: true)
-        #expect(room == [true, true, false, false, false])
-        #expect(calls.map(\.code) == [.ok, .ok, .ok, .resourceExhausted, .ok, .ok])
-        #expect(server.loop.bufferedBytes == 10_000 + 4101 + 4100 + 4101)
+        #expect(capacity == [true, true, false, false, false])
+        #expect(calls.map(\.code) == [.ok, .ok, .ok, .unavailable, .ok, .ok])
+        #expect(server.usage.responses == 10_000 + 4101 + 4100 + 4101)
     }
 
     @Test func aStreamIsFullAboveItsHighMarkUntilItIsBelowItsLowMark() throws {
@@ -214,8 +191,8 @@ import Testing
             seen.append(try server.lines())
         }
         let late = ["3: grpc-status=4 grpc-message=grpc: request message not received", "3: reset 0"]
-        #expect(seen == [["1: head"], [], late, [], ["1: reset 8"]])
-        #expect(unread.code == .unavailable && server.loop.bufferedBytes == 0)
+        #expect(seen == [["1: head"], [], late, [], ["1: reset 2"]])
+        #expect(unread.code == .unavailable && server.usage.responses == 0)
     }
 
     @Test func aDrainServesNoCallAfterItsLastGoodbyeAndEndsInTime() throws {

@@ -64,6 +64,8 @@ final class EmbeddedServer {
     deinit { _ = try? channel.finish(acceptAlreadyClosed: true) }
 
     var isOpen: Bool { channel.isActive }
+    var usage: MemoryUsage { loop.memory.usage }
+    var unauthenticatedBytes: Int { loop.memory.pool.unauthenticatedBytes.withLock { $0 } }
 
     func send(_ bytes: [UInt8]) throws {
         try channel.writeInbound(ByteBuffer(bytes: bytes))

@@ -119,60 +119,7 @@ private func flow(_ name: String, weight: Double = 1, _ requestClass: RequestCla
     }
 }
 
-@Suite struct RequestMemoryTests {
-    private static let length = 100_000
-
-    /// Sends the beginning of a large message.
-    private func announce(_ stream: UInt32, on server: EmbeddedServer) throws {
-        try server.request(stream, EmbeddedServer.unary)
-        try server.send(RawFrame(type: RawFrame.data, stream: stream, payload: [0] + bigEndian(UInt32(Self.length))))
-    }
-
-    /// It has memory for two large requests of a client: an assured one and a shared one.
-    private func server(callBytes: Int = 1 << 20) throws -> EmbeddedServer {
-        let server = try EmbeddedServer {
-            $0.maxHTTPBodyBytes = Self.length + 5
-            $0.maxBodyBytesPerLoop = 2 * Self.length
-            $0.maxCallBytesPerLoop = callBytes
-        }
-        try server.sendHello()
-        return server
-    }
-
-    @Test func aLargeRequestGetsItsWindowWhenThereIsMemoryForIt() throws {
-        let server = try server()
-        for stream in [1, 3, 5] as [UInt32] { try announce(stream, on: server) }
-        #expect(try server.lines() == ["1: window 100005", "3: window 100005"])
-        try server.send(RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(8)))
-        #expect(try server.lines() == ["5: window 100005"])
-    }
-
-    @Test func aClientWithTooManyWaitingRequestsIsRejected() throws {
-        let server = try server(callBytes: 200_000)
-        for stream in [1, 3, 5, 7] as [UInt32] { try announce(stream, on: server) }
-        #expect(try server.lines().filter { $0.contains("too many requests") }.map(\.first) == ["7"])
-    }
-
-    @Test func theClientThatFillsTheMemoryIsRejectedButNeitherOthersNorItsCriticalRequests() throws {
-        let server = try server(callBytes: 100_000)
-        var stream: UInt32 = 1
-        func holds(_ user: String, _ requestClass: RequestClass = .normal) throws -> Bool {
-            defer { stream += 2 }
-            let call = try server.call(stream)
-            call.identify(user: user, roles: [])
-            call.requestClass = requestClass
-            return call.hold(messageBytes: 1000)
-        }
-        #expect(try (0..<100).count { _ in try holds("noisy") } == 32)
-        #expect(try holds("quiet") && holds("noisy", .critical) && !holds("noisy"))
-
-        // A cancelled call counts for as long as a queue holds it.
-        try server.channel.close().wait()
-        #expect(server.loop.callBytes.load(ordering: .relaxed) > 80_000)
-        server.service.calls = []
-        #expect(server.loop.callBytes.load(ordering: .relaxed) == 0)
-    }
-
+@Suite struct ClientWeightTests {
     @Test func aUserHasItsOwnWeightOrTheHighestOfItsRoles() {
         var weights = ClientWeights()
         weights.users = ["own": 0.5]

@@ -94,22 +94,16 @@ import Testing
         let server = try EmbeddedServer { $0.maxHTTPBodyBytes = 10 }
         let request = post("/x", "0123456789", "Expect: 100-Continue\r\n")
         try server.send(String(request.dropLast(3)))
-        #expect(try server.text() == "HTTP/1.1 100 Continue\r\n\r\n" && server.loop.partialBytes == 7)
+        #expect(try server.text() == "HTTP/1.1 100 Continue\r\n\r\n" && server.usage.calls == 7)
         try server.send("789")
-        #expect(server.service.requests.map(\.request.body.count) == [10] && server.loop.partialBytes == 0)
+        #expect(server.service.requests.map(\.request.body.count) == [10] && server.usage.calls == 0)
     }
 
-    @Test func incompleteBodiesCountTowardsTheLimitOfTheLoop() throws {
-        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 7 }
-        try server.send(String(post("/x", "0123456789").dropLast(3)))
-        #expect(try server.text().isEmpty)
-        try server.send("7")
-        #expect(try server.text().hasPrefix("HTTP/1.1 503 ") && server.loop.partialBytes == 0)
-
+    @Test func anIncompleteBodyIsReleasedWithItsConnection() throws {
         let lost = try EmbeddedServer()
         try lost.send(String(post("/x", "0123456789").dropLast(3)))
         try lost.http1().closeNow()
-        #expect(lost.loop.partialBytes == 0 && lost.loop.statistics.connectionsOpen == 0)
+        #expect(lost.usage.calls == 0 && lost.loop.statistics.connectionsOpen == 0)
     }
 
     enum Wait: Int, CaseIterable { case forHead = 1000, forBody = 3000, forNextRequest = 5000 }

@@ -13,7 +13,6 @@ import Testing
         server = try TestServer {
             $0.maxConcurrentStreams = 4
             $0.initialWindowBytes = 20_000
-            $0.maxMetadataBytesPerConnection = 30_000
         }
     }
 
@@ -227,32 +226,6 @@ import Testing
             return
         }
         #expect(status == RPCStatus(.failedPrecondition, text))
-    }
-
-    @Test func largeMetadataCountsTowardsTheLimitWhileItsCallIsOpen() throws {
-        let peer = try connected()
-        let token = [("token", String(repeating: "t", count: 12_000))]
-        for stream: UInt32 in [1, 3, 5] { peer.request(stream, TestMethod.never.path, grpcMessage([1]), token) }
-        #expect(peer.response(5).headers["grpc-status"] == "8")
-        peer.write(.init(type: RawFrame.reset, stream: 1, payload: bigEndian(8)))
-        peer.request(7, TestMethod.echo.path, grpcMessage([1]), token)
-        #expect(peer.response(7).headers["grpc-status"] == "0")
-    }
-
-    @Test func theMetadataOfOneClientDoesNotShutOutOthers() throws {
-        let server = try TestServer {
-            $0.maxMetadataBytesPerLoop = 0
-            $0.assuredMetadataBytesPerConnection = 3000
-        }
-        defer { server.stop() }
-        let token = [("token", String(repeating: "t", count: 2000))]
-        let greedy = try RawPeer(port: server.port)
-        let other = try RawPeer(port: server.port)
-        for peer in [greedy, other] { peer.sendHello() }
-        for stream: UInt32 in [1, 3] { greedy.request(stream, TestMethod.never.path, grpcMessage([1]), token) }
-        #expect(greedy.response(3).headers["grpc-status"] == "8")
-        other.request(1, TestMethod.echo.path, grpcMessage([1]), token)
-        #expect(other.response(1).headers["grpc-status"] == "0")
     }
 
     @Test func anErrorRepeatsOnlyTheStartOfALongHeader() throws {

@@ -204,6 +204,6 @@ import Testing
         #expect(server.serves())
         #expect(waitUntil { (try? server.server.statistics().connectionsOpen) ?? 9 <= 1 })
         #expect(try server.bufferedBytes() == 0)
-        #expect(try server.partialBytes() == 0)
+        #expect(waitUntil { (try? server.callBytes()) == 0 })
     }
 }

@@ -67,7 +67,7 @@ import Testing
             #expect(peer.response(1).headers[":status"] == "413")
             peer.write(.init(type: RawFrame.headers, flags: 4, stream: 3, payload: head("POST", "/slow")))
             #expect(peer.response(3).headers[":status"] == "503")
-            let heldBytes = try server.partialBytes()
+            let heldBytes = try server.callBytes()
             #expect(heldBytes == 0)
         }
     }

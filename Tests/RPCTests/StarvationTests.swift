@@ -25,7 +25,7 @@ import Testing
         }
         #expect(server.serves())
         let rejected = peer.find { $0.type == RawFrame.headers && $0.flags & 1 != 0 }
-        #expect(rejected.map(peer.decode)?["grpc-status"] == "8")
+        #expect(rejected.map(peer.decode)?["grpc-status"] == "14")
         let held = try server.bufferedBytes()
         // Five responses of 1 MB fit before the bound; each stream may hold its high-water mark and one message.
         #expect(held < 6 << 20 + 20 * (RPCServerConfiguration().writeBufferHighWaterBytes + 4096))
@@ -98,23 +98,23 @@ import Testing
             peer.request(3, TestMethod.echo.path, grpcMessage([1]))
         }
         #expect(peer.response(3).headers["grpc-status"] == "0")
-        #expect(peer.response(1).reset == 8)
+        #expect(peer.response(1).reset == 2)
     }
 
     @Test func incompleteRequestsHoldABoundedAmount() throws {
-        let server = try TestServer { $0.maxPartialBytesPerConnection = 1 << 20 }
+        let server = try TestServer { $0.memory = MemoryPool { 1 << 20 } }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
         peer.sendHello()
-        // 200 requests that lack only their last byte.
+        // 200 requests that lack only their last byte. The peer ignores the back-pressure.
         let body = Array(grpcMessage([UInt8](repeating: 1, count: 10_000)).dropLast())
         for number in 0..<200 {
             peer.request(UInt32(number) * 2 + 1, TestMethod.echo.path, body, ends: false)
         }
         let rejected = peer.find { $0.type == RawFrame.headers }
-        #expect(rejected.map(peer.decode)?["grpc-status"] == "8")
-        let held = try server.partialBytes()
-        #expect(held <= 1 << 20)
+        #expect(rejected.map(peer.decode)?["grpc-message"] == "etcdserver: too many requests")
+        let held = try server.callBytes()
+        #expect(held <= 1 << 20 + 10 * MemoryShare.callBytes)
         #expect(server.serves())
     }
 

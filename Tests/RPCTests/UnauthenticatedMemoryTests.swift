@@ -37,7 +37,7 @@ import Testing
         try server.request(7, EmbeddedServer.stream, nil, login)
         try server.request(9, EmbeddedServer.stream)
         #expect(try server.lines().isEmpty && server.service.calls.count == 4)
-        #expect(server.loop.unauthenticatedMemory.usedBytes == 0)
+        #expect(server.unauthenticatedBytes == 0)
     }
 
     @Test(arguments: [true, false]) func aLongFirstRequestNeedsCredentials(hasCredentials: Bool) throws {
@@ -53,7 +53,7 @@ import Testing
         (server.loop.loginPolicy as? TokenIdentifier)?.requiresLogin = false
         try server.sendHello()
         try server.request(1, EmbeddedServer.unary, zeros(3000))
-        #expect(server.service.messages.count == 1 && server.loop.unauthenticatedMemory.usedBytes == 0)
+        #expect(server.service.messages.count == 1 && server.unauthenticatedBytes == 0)
     }
 
     @Test func aCancelledCallIsChargedAsLongAsAQueueHoldsIt() throws {
@@ -61,9 +61,9 @@ import Testing
         try server.sendHello()
         _ = try server.call(1)
         try server.send(RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(8)))
-        #expect(server.loop.unauthenticatedMemory.usedBytes > 1000)
+        #expect(server.unauthenticatedBytes > 1000)
         server.service.calls = []
-        #expect(server.loop.unauthenticatedMemory.usedBytes == 0)
+        #expect(server.unauthenticatedBytes == 0)
     }
 
     @Test func unauthenticatedClientsShareOneLimitButEachIsAssuredOfOneCall() throws {
@@ -89,23 +89,6 @@ import Testing
         for _ in 0..<3 where server.isOpen { try server.send(zeros(1000)) }
         #expect(try server.text().hasPrefix("HTTP/1.1 429") == (token == "bad"))
         #expect(server.service.requests.count == (token == "good" ? 1 : 0))
-        #expect(server.loop.unauthenticatedMemory.usedBytes == 0)
-    }
-
-    @Test func theLimitsOfALoopSpareConnectionsThatUseLessThanAnEqualPart() throws {
-        let server = try EmbeddedServer {
-            $0.maxStreamsPerLoop = 2
-            $0.maxPartialBytesPerLoop = 100
-        }
-        try server.sendHello()
-        // As if other connections had used up both limits.
-        server.loop.statistics.streamsOpen += 2
-        server.loop.partialBytes += 100
-        for stream in [1, 3, 5] as [UInt32] { try server.request(stream, EmbeddedServer.stream) }
-        #expect(try server.lines() == ["5: grpc-status=8 grpc-message=grpc: too many open streams", "5: reset 0"])
-        try server.send(data(1, Array(grpcMessage(zeros(200)).prefix(100))))
-        #expect(try server.lines().isEmpty)
-        try server.send(data(1, [0]))
-        #expect(try server.lines().first?.contains("incomplete request messages") == true)
+        #expect(server.unauthenticatedBytes == 0)
     }
 }

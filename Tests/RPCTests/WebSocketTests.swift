@@ -36,7 +36,7 @@ import Testing
         let server = try EmbeddedServer()
         _ = try upgraded(server)
         try server.send(frame(0x81, letters(count)))
-        #expect(server.service.messages == [letters(count)] && server.loop.partialBytes == 0)
+        #expect(server.service.messages == [letters(count)] && server.usage.calls == 0)
     }
 
     @Test func aMessageInFragmentsWithAPingBetweenMayComeByteByByte() throws {
@@ -112,14 +112,14 @@ import Testing
         #expect(try server.output() == [0x88, 3, 0x03, 0xF3, 0x78] && server.service.events.isEmpty)
     }
 
-    @Test func incompleteMessagesOfAWebSocketCountTowardsTheLimitOfTheLoop() throws {
-        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 3 }
+    @Test func incompleteMessagesOfAWebSocketCountTowardsThePool() throws {
+        let server = try EmbeddedServer { $0.memory = MemoryPool { 3 } }
         _ = try upgraded(server)
         try server.send(frame(0x02, [1, 2, 3]))
-        #expect(try server.output().isEmpty && server.loop.partialBytes == 3)
+        #expect(try server.output().isEmpty && server.usage.calls == 3)
         try server.send(frame(0x00, [4]))
         #expect(try server.output().dropFirst(2).prefix(2) == [0x03, 0xF5], "1013: try again later")
-        #expect(server.service.events == ["closed"] && server.loop.partialBytes == 0)
+        #expect(server.service.events == ["closed"] && server.usage.calls == 0)
     }
 
     @Test func aSilentWebSocketIsPingedAndAnyByteCountsAsAPong() throws {
@@ -137,13 +137,13 @@ import Testing
         }
     }
 
-    @Test func anIncompleteFrameCountsTowardsTheLimitOfTheLoop() throws {
-        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 50 }
+    @Test func anIncompleteFrameCountsTowardsThePool() throws {
+        let server = try EmbeddedServer { $0.memory = MemoryPool { 50 } }
         _ = try upgraded(server)
         try server.send(Array(frame(0x82, letters(100)).prefix(50)))
-        #expect(try server.output().isEmpty && server.loop.partialBytes == 50)
+        #expect(try server.output().isEmpty && server.usage.calls == 50)
         try server.send([0])
-        #expect(try server.output().dropFirst(2).prefix(2) == [0x03, 0xF5] && server.loop.partialBytes == 0)
+        #expect(try server.output().dropFirst(2).prefix(2) == [0x03, 0xF5] && server.usage.calls == 0)
     }
 
     @Test func theReasonForClosingFitsInAControlFrame() throws {

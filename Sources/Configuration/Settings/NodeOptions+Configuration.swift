@@ -51,7 +51,7 @@ extension NodeOptions {
         replica.maxPendingBytes = max(memory.maxBacklog, 4 * settings.limits.maxRequestBytes)
         machine.maxResponseBytes = memory.builtResponse(settings.limits)
         store.maxSortBytes = machine.maxResponseBytes
-        store.recentRecordBytes = min(store.recentRecordBytes, memory.events)
+        store.recentRecordBytes = min(store.recentRecordBytes, memory.recentRecords)
         slowApplyTime = settings.log.slowApply.limit
         switch settings.compaction.automatic {
         case .off: replica.autoCompaction = .off
@@ -130,15 +130,13 @@ extension MemoryBudget {
 }
 
 extension APIOptions {
-    package init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
+    package init(_ settings: NodeConfiguration, _ memory: MemoryBudget) {
         self.init()
         maxTxnSteps = settings.limits.maxTransactionSteps
         prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
         maxBuiltResponseBytes = memory.builtResponse(settings.limits)
         maxProposalWindowBytes = memory.proposals
         maxBacklogBytes = memory.backlog
-        maxWatcherBytes = memory.watchers / loops
-        maxLockWaiterBytes = memory.lockWaiters / loops
         eventQueueBytes = memory.events
         maxRequestBytes = settings.limits.maxRequestBytes
         maxTxnOps = settings.limits.maxTransactionOperations
@@ -165,21 +163,14 @@ extension APIOptions {
 }
 
 extension RPCServerConfiguration {
-    package init(_ settings: NodeConfiguration, _ memory: MemoryBudget, loops: Int) {
+    package init(_ settings: NodeConfiguration, _ pool: MemoryPool) {
         self.init(
             settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes,
             streamBufferBytes: settings.watch.streamBufferBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
         weights.users = NodeConfiguration.Fairness.weights(settings.fairness.userWeights)
         weights.roles = NodeConfiguration.Fairness.weights(settings.fairness.roleWeights)
-        maxCallBytesPerLoop = memory.calls / loops
-        maxBodyBytesPerLoop = memory.bodies / loops
-        maxPartialBytesPerLoop = max(memory.incompleteMessages / loops, 4 * maxHTTPBodyBytes)
-        maxMetadataBytesPerLoop = memory.metadata / loops
-        assuredMetadataBytesPerConnection = min(assuredMetadataBytesPerConnection, maxMetadataBytesPerLoop / 256)
-        maxBufferedBytesPerLoop = memory.unreadResponses / loops
-        overdraftBytes = 16 << 20
-        maxStreamsPerLoop = min(maxStreamsPerLoop, memory.streams / loops)
+        memory = pool
     }
 }
 

@@ -92,7 +92,10 @@ final class RunningNode {
         sharedPlugins.start()
         backups = try ScheduledBackups(settings, node, peers)
         traces = tracing.map { TraceExporter($0, report: report) }
-        var serving = APIOptions(settings, options.memory, loops: loops)
+        let pool = MemoryPool { [budget = options.memory, store = node.store] in
+            budget.pool(indexBytesInUse: store.indexBytesInUse)
+        }
+        var serving = APIOptions(settings, options.memory)
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
@@ -107,7 +110,7 @@ final class RunningNode {
         }
         server = try APIServer(
             node: node, options: serving,
-            configuration: RPCServerConfiguration(settings, options.memory, loops: loops), loopCount: loops,
+            configuration: RPCServerConfiguration(settings, pool), loopCount: loops,
             policy: policy,
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)

@@ -8,7 +8,6 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
-import MoonraftReplica
 import MoonraftThreads
 import NIOConcurrencyHelpers
 import NIOCore
@@ -41,11 +40,8 @@ package final class APIServer: Sendable {
     ) throws {
         let throttling = ThrottlingReport(logger)
         var options = options
-        options.otherMetrics = { [others = options.otherMetrics] out in
-            out.single(
-                "moonraft_memory_budget_bytes", .gauge,
-                "The memory from which the member sizes its queues (limits.memory).",
-                Double(node.options.memory.bytes))
+        options.otherMetrics = { [others = options.otherMetrics, pool = configuration.memory] out in
+            MemoryMetrics.write(node.options.memory, pool, to: &out)
             throttling.write(to: &out)
             others(&out)
         }
@@ -83,6 +79,10 @@ package final class APIServer: Sendable {
         let rejections = ConnectionRefusals(logger)
         var configuration = configuration
         configuration.connectionRefused = { rejections.note($0) }
+        configuration.sizeError = { [limit = options.maxRequestBytes] method, bytes in
+            // A transaction may only read, and then has no such limit.
+            bytes > limit && [Method.put.id, Method.deleteRange.id].contains(method) ? .requestTooLarge : nil
+        }
         configuration.throttled = { [background = node.status.background] in
             throttling.note($0)
             // The window sees only the time after a proposal. A request can be late before that too.

@@ -34,16 +34,12 @@ package struct APIOptions: Sendable {
     package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups)?
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
-    /// Longest response that cannot be sent in parts. This limit and the next four follow from `limits.memory`.
+    /// Longest response that cannot be sent in parts. This limit and the next two follow from `limits.memory`.
     package var maxBuiltResponseBytes = 256 << 20
     /// The largest `SharedWindow`.
     package var maxProposalWindowBytes = 32 << 20
     /// While more bytes wait for the database, only the assured writes of each client are proposed.
     package var maxBacklogBytes = 32 << 20
-    /// The memory of an event loop's watchers.
-    package var maxWatcherBytes = Int.max
-    /// The memory of an event loop's calls that wait for locks and elections.
-    package var maxLockWaiterBytes = 256 << 20
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
     /// Writes wait while more than this many committed entries wait to be applied. The limit is high because

@@ -2,8 +2,7 @@ import FoundationEssentials
 
 /// Sizes the queues and buffers of a member from one number (`limits.memory`; docs/operating/memory.md).
 ///
-/// The parts leave room for the copies of a request, the buffers of sockets and the key index. Each has a ceiling, beyond
-/// which a longer queue would only add latency.
+/// The parts add up to the budget at most. Each queue of the member has a ceiling, beyond which it would only add latency.
 package struct MemoryBudget: Equatable, Sendable {
     /// A member cannot work with smaller queues than this budget gives.
     package static let minBytes = 64 << 20
@@ -16,38 +15,34 @@ package struct MemoryBudget: Equatable, Sendable {
         self.bytes = max(Self.minBytes, bytes > 0 ? bytes : min(machine, Self.cgroupLimit() ?? .max))
     }
 
-    private func part(_ divisor: Int, atMostMiB ceiling: Int) -> Int { min(bytes / divisor, ceiling << 20) }
+    private func part(_ thirtySeconds: Int, atMostMiB ceiling: Int) -> Int { min(bytes / 32 * thirtySeconds, ceiling << 20) }
 
-    // MARK: All event loops together
+    // MARK: The parts
 
-    /// Requests up to 64 KiB, and the first window of larger ones.
-    package var calls: Int { part(8, atMostMiB: 128) }
-    /// Larger requests.
-    package var bodies: Int { part(16, atMostMiB: 64) }
-    package var incompleteMessages: Int { part(6, atMostMiB: 256) }
-    package var metadata: Int { part(32, atMostMiB: 256) }
-    package var unreadResponses: Int { part(8, atMostMiB: 512) }
-    /// Calls that wait for a lock or an election.
-    package var lockWaiters: Int { part(16, atMostMiB: 256) }
-    package var watchers: Int { bytes / 8 }
-    /// The number of open calls.
-    package var streams: Int { bytes / 16 / 1024 }
-
-    // MARK: The member
-
-    /// The key index. Beyond this, clients cannot create keys.
+    /// The key index.
     package var index: Int { bytes / 2 }
-    /// Entries on their way through the log.
-    package var proposals: Int { part(32, atMostMiB: 32) }
-    /// One response that must be built as a whole, and the keys that one range sorts.
-    package var builtResponse: Int { part(16, atMostMiB: 256) }
-    /// The events in the queue of one subscriber. The queues share their events.
-    package var events: Int { part(32, atMostMiB: 64) }
+    /// Records that wait for the database. Beyond this, all writes wait.
+    package var maxBacklog: Int { part(5, atMostMiB: 512) }
     /// The entries that the log keeps in memory for followers.
-    package var retainedEntries: Int { part(8, atMostMiB: 64) }
-    /// Records that wait for the database: above the first number large writes wait, above the second all are rejected.
-    package var backlog: Int { part(16, atMostMiB: 32) }
-    package var maxBacklog: Int { part(4, atMostMiB: 512) }
+    package var retainedEntries: Int { part(4, atMostMiB: 64) }
+    /// Entries on their way through the log.
+    package var proposals: Int { part(1, atMostMiB: 32) }
+    /// The events in the queues of subscribers, which share them.
+    package var events: Int { part(1, atMostMiB: 64) }
+    /// The latest records, which the store keeps for watchers and previous values.
+    package var recentRecords: Int { part(1, atMostMiB: 64) }
+
+    /// The pool of the clients: their calls, requests, responses and watchers.
+    ///
+    /// It borrows half of what the index does not use. The other half is for the program, the sockets and the page cache.
+    package func pool(indexBytesInUse: Int) -> Int { bytes / 8 + max(0, index - indexBytesInUse) / 2 }
+
+    // MARK: Limits within the parts
+
+    /// Beyond this much of ``maxBacklog``, large writes wait.
+    package var backlog: Int { part(2, atMostMiB: 32) }
+    /// One response in the pool that must be built as a whole, and the keys that one range sorts.
+    package var builtResponse: Int { part(2, atMostMiB: 256) }
 
     /// The lowest memory limit of the process's cgroup and its ancestors, in cgroup v2 or v1; nil without one.
     static func cgroupLimit(read: (String) -> String? = { try? String(contentsOfFile: $0, encoding: .utf8) }) -> Int? {

@@ -164,13 +164,13 @@ final class TestServer {
     /// Unsent response bytes of the first loop.
     func bufferedBytes() throws -> Int {
         let loop = server.loops[0]
-        return try loop.eventLoop.submit { loop.bufferedBytes }.wait()
+        return try loop.eventLoop.submit { loop.memory.usage.responses }.wait()
     }
 
-    /// Incomplete request bytes of the first loop.
-    func partialBytes() throws -> Int {
+    /// The memory of calls and their incomplete requests.
+    func callBytes() throws -> Int {
         let loop = server.loops[0]
-        return try loop.eventLoop.submit { loop.partialBytes }.wait()
+        return try loop.eventLoop.submit { loop.memory.usage.calls }.wait()
     }
 
     /// Whether another client is served during an attack.
@@ -221,9 +221,9 @@ final class TestServer {
         var waiting: [(call: ServerCall, count: Int)] = []
         func respondToWaiting() {
             while let (call, count) = waiting.first {
-                guard call.hasRoom else {
+                guard call.hasCapacity else {
                     journal.note("no room")
-                    return call.whenRoom(respondToWaiting)
+                    return call.waitForCapacity(then: respondToWaiting)
                 }
                 waiting.removeFirst()
                 call.respond([UInt8](repeating: 0x42, count: count), hadRoom: true)

@@ -178,7 +178,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         if created.map({ $0 >= place.revision }) ?? true { look() }
     }
 
-    var payer: Client { call.flow.client }
+    var memory: MemoryAccount? { call.memoryAccount }
 
     /// The name, and the predecessor's key with its copy in the index.
     var heldBytes: Int { 512 + (candidate?.name.count ?? 0) + 2 * (predecessor?.count ?? 0) }

@@ -123,7 +123,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         }
     }
 
-    var payer: Client { call.flow.client }
+    var memory: MemoryAccount? { call.memoryAccount }
 
     /// The range, its bounds with their copies in the index, and the leader's key.
     var heldBytes: Int { 512 + 2 * heldKeyBytes }

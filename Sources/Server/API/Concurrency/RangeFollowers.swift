@@ -14,8 +14,8 @@ import NIOCore
 protocol RangeFollower: AnyObject {
     /// The bytes that it holds while it waits, mostly names.
     var heldBytes: Int { get }
-    /// The client to which that memory is charged.
-    var payer: Client { get }
+    /// The account to which that memory is charged.
+    var memory: MemoryAccount? { get }
     /// Called for each event on a followed key. The follower must copy what it needs later.
     func changed(_ batch: EventBatch, _ event: EventRecord)
     /// Called after events were lost. The store has the current state.
@@ -30,24 +30,22 @@ final class RangeFollowers {
     private let index = WatcherIndex<Place>(seed: UInt64.random(in: .min ... .max))
     private var places: [ObjectIdentifier: Place] = [:]
     private var subscriber: EventSubscriber?
-    private var memory: MemoryShares
     /// A follower and its entry in the index.
     private final class Place {
         let follower: any RangeFollower
         let heldBytes: Int
-        let client: Client
+        let memory: MemoryAccount?
         var token: WatcherToken?
 
         init(_ follower: any RangeFollower) {
             self.follower = follower
             heldBytes = follower.heldBytes
-            client = follower.payer
+            memory = follower.memory
         }
     }
 
     init(_ context: LoopContext) {
         self.context = context
-        memory = MemoryShares(limit: context.options.maxLockWaiterBytes)
     }
 
     /// Subscribes to the event bus. Events are queued only while there are followers.
@@ -69,10 +67,10 @@ final class RangeFollowers {
     func add(_ follower: any RangeFollower, key: [UInt8], rangeEnd: [UInt8]) -> RPCStatus? {
         remove(follower)
         let place = Place(follower)
-        guard memory.hasRoom(for: place.client) else {
+        guard place.memory?.allowsSubscription != false else {
             return RPCStatus(.resourceExhausted, "moonraft: too many calls wait for keys")
         }
-        memory.add(place.heldBytes, for: place.client)
+        place.memory?.add(place.heldBytes, as: .subscriptions)
         if places.isEmpty { _ = subscriber?.activate() }
         place.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { index.add(key: key, rangeEnd: $0, place) }
@@ -85,7 +83,7 @@ final class RangeFollowers {
 
     func remove(_ follower: any RangeFollower) {
         guard let place = places.removeValue(forKey: ObjectIdentifier(follower)) else { return }
-        memory.add(-place.heldBytes, for: place.client)
+        place.memory?.add(-place.heldBytes, as: .subscriptions)
         if let token = place.token { index.remove(token) }
         place.token = nil
         if places.isEmpty { subscriber?.deactivate() }

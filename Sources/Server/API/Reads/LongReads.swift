@@ -143,7 +143,7 @@ final class LongReads {
 
     private func startFirst(of line: Line) {
         guard let ticket = line.first else { return }
-        guard ticket.call.hasRoom else { return ticket.call.whenRoom { [weak self] in self?.enqueue(line) } }
+        guard ticket.call.hasCapacity else { return ticket.call.waitForCapacity { [weak self] in self?.enqueue(line) } }
         let start = ticket.start.take()
         ended(in: line)
         start?()

@@ -32,15 +32,13 @@ final class RequestPath {
         classifier = RequestClassifier(prefixWeights: context.options.prefixWeights)
     }
 
-    /// Lets a request begin when its client has its turn. Rejects it if that client holds too much memory, or has given up by
-    /// then.
+    /// Lets a request begin when its client has its turn. Rejects it if that client has given up by then.
     func whenScheduled(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ begin: @escaping UnaryHandler
     ) {
         call.requestClass = call.peer.isAdminSocket ? .critical : classifier.requestClass(method, message)
         call.prefixAccount = RequestClassifier.firstKey(method, message).map(context.loop.accounts.account)
         if sampler != nil { beginTrace(call, method) }
-        guard call.hold(messageBytes: message.count) else { return drop(call, .tooManyRequests) }
         // An oversized write is about to be rejected, so it does not queue.
         if context.loop.scheduler.mayRun || context.isOversized(method, message) { return begin(call, message) }
         let kept = message.array

@@ -129,7 +129,7 @@ final class KVService {
     private func respond(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
         // The client may have cancelled while the request waited, for example for a leader.
         guard request.call.isWanted() else { return request.reject(.abandoned, about: SlowRequest(range: message)) }
-        if isLong(range) || needsDisk(.range(range)) || (!request.call.hasRoom && !isSmall(range)) {
+        if isLong(range) || needsDisk(.range(range)) || !hasCapacity(for: range, request.call) {
             return longReads.respond(to: request, .range, message.array)
         }
         do {
@@ -159,8 +159,7 @@ final class KVService {
     }
 
     private func mustWait(_ call: ServerCall, responseBytes: Int) -> Bool {
-        (responseBytes >= ServerCall.smallResponseBytes / 2 && !call.hasRoom)
-            || mustBeSplit(call, responseBytes: responseBytes)
+        !call.hasCapacity(for: responseBytes) || mustBeSplit(call, responseBytes: responseBytes)
     }
 
     /// Converting a response to JSON takes far longer than reading it, so the gateway gets a large one in parts.
@@ -183,12 +182,12 @@ final class KVService {
         return store.total(key: request.key, rangeEnd: request.rangeEnd).keys > bound
     }
 
-    /// Whether the response is so short that it can be sent before the client has read earlier ones.
-    private func isSmall(_ request: RangeRequestView) -> Bool {
-        if request.countOnly { return true }
+    /// Whether the client has read enough for any response, or this one is short enough.
+    private func hasCapacity(for request: RangeRequestView, _ call: ServerCall) -> Bool {
+        if call.hasCapacity || request.countOnly { return true }
         guard request.rangeEnd.isEmpty else { return false }
         var body = ByteWriter(capacity: 256)
         let result = try? context.node.store.range(RangeQuery(request), reader: context.reader, into: &body)
-        return result == nil || body.count < ServerCall.smallResponseBytes - ResponseHeader.maxSize - 16
+        return result == nil || call.hasCapacity(for: ResponseHeader.maxSize + body.count + 16)
     }
 }

@@ -26,7 +26,6 @@ final class WatchHub {
     private let access: AccessControl
     private let all = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
     private lazy var catchUp = WatchCatchUp(self, context)
-    private var memory: MemoryShares
     private var syncedCount = 0
     /// The watchers that ask for previous values.
     private var previousCount = 0
@@ -67,7 +66,6 @@ final class WatchHub {
     init(_ context: LoopContext, _ access: AccessControl) {
         self.context = context
         self.access = access
-        memory = MemoryShares(limit: context.options.maxWatcherBytes)
     }
 
     /// Subscribes to the event bus. Events are queued only while there are watchers.
@@ -120,9 +118,6 @@ final class WatchHub {
 
     // MARK: Streams and watchers
 
-    /// Whether a client may create another watcher.
-    func hasRoom(for client: Client) -> Bool { memory.hasRoom(for: client) }
-
     func streamOpened() { streamCount += 1 }
     func streamClosed() { streamCount -= 1 }
 
@@ -130,7 +125,7 @@ final class WatchHub {
     func add(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8]) {
         activate()
         if watcher.variant.withPrevious { previousCount += 1 }
-        memory.add(Self.watcherBytes + key.count + rangeEnd.count, for: watcher.stream.client)
+        watcher.stream.memory?.add(Self.watcherBytes + key.count + rangeEnd.count, as: .subscriptions)
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
         }
@@ -146,7 +141,7 @@ final class WatchHub {
         move(watcher, to: .detached)
         if let range = group(of: watcher) {
             if watcher.variant.withPrevious { previousCount -= 1 }
-            memory.add(-(Self.watcherBytes + range.key.count + range.rangeEnd.count), for: watcher.stream.client)
+            watcher.stream.memory?.add(-(Self.watcherBytes + range.key.count + range.rangeEnd.count), as: .subscriptions)
         }
         if let token = watcher.token.take() { all.remove(token) }
         if watcherCount == 0 { deactivate() }

@@ -46,6 +46,7 @@ final class WatchStream: CallHandler, WatcherStream {
     var peer: String { "\(call.peer)" }
     /// It is fixed with the first watcher, when the user is known.
     private(set) lazy var client = call.flow.client
+    var memory: MemoryAccount? { call.memoryAccount }
 
     private var isInsideResponse: Bool { sender?.isInsideResponse == true }
     private var takesRequests: Bool { call.isWritable && !isInsideResponse && order.count < RequestOrder.limit }
@@ -55,8 +56,8 @@ final class WatchStream: CallHandler, WatcherStream {
     /// If it returns false, ``writable(_:)`` follows when the client has read enough.
     @inline(__always) func clientTakesData() -> Bool {
         guard call.isWritable else { return false }
-        if call.clientHasRoom { return true }
-        call.whenClientHasRoom { [self] in writable(call) }
+        if call.hasCapacity { return true }
+        call.waitForCapacity { [self] in writable(call) }
         return false
     }
 
@@ -118,7 +119,7 @@ final class WatchStream: CallHandler, WatcherStream {
         if watchers.count + endedIDs.count >= context.options.maxWatchersPerStream {
             return rejectCreation("moonraft: too many watchers on the stream")
         }
-        guard hub.hasRoom(for: client) else {
+        guard memory?.allowsSubscription != false else {
             call.noteRejection(for: .memory)
             return rejectCreation("moonraft: the client's watchers need too much memory (limits.memory)")
         }
@@ -216,7 +217,7 @@ final class WatchStream: CallHandler, WatcherStream {
     // MARK: Calls from the hub
 
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
-        guard takesEvents() else { return false }
+        guard !isInsideResponse, call.isWritable, call.hasCapacity(for: payload.shared.count) || clientTakesData() else { return false }
         watcher.wasNotifiedSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
             sendFragments(watcher, &head, payload)

@@ -64,6 +64,8 @@ protocol WatcherStream: AnyObject {
     var peer: String { get }
     /// The user or the address that pays for the stream.
     var client: Client { get }
+    /// The account to which its watchers are charged.
+    var memory: MemoryAccount? { get }
     /// Whether the client takes more data. If not, the stream calls ``WatchHub/resume(_:)`` when it does again.
     func takesEvents() -> Bool
     /// Sends the events of one or more whole revisions. Returns false and sends nothing if the client cannot take more data.

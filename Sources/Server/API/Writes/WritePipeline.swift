@@ -4,7 +4,8 @@
 //     stage      what it does                                       waits for
 //     validate   checks the size                                    nothing
 //     estimate   finds the cost, and rejects too costly a write     nothing
-//     reserve    keys      (ConflictQueue)                          scripts that have reserved them
+//     reserve    memory    (MemoryPool)                             its client to read earlier responses
+//                keys      (ConflictQueue)                          scripts that have reserved them
 //                space     (StorageQuota)                           a compaction, or the results of earlier writes
 //                records   (RecordLoader)                           the disk
 //                a slot    (ProposalWindow)                         its client's turn in the log
@@ -68,7 +69,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     func start() {
         if context.isTooLarge(entry) { return fail(.requestTooLarge) }
         if let rejection = estimate() { return fail(rejection) }
-        reserveKeys()
+        reserveResponse()
     }
 
     /// - Returns: the error for a write that costs too much.
@@ -80,6 +81,17 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     }
 
     // MARK: Reserve
+
+    /// The response of an applied write cannot wait. So a large one gets its memory now.
+    private func reserveResponse() {
+        let bytes = cost.limited.responseBytes
+        guard bytes >= ServerCall.smallResponseBytes, case .client = recipient else { return reserveKeys() }
+        guard request.call.hasCapacity(for: bytes) else {
+            return request.call.waitForCapacity { [self] in resume(with: reserveResponse) }
+        }
+        request.call.reserveResponse(bytes: bytes)
+        reserveKeys()
+    }
 
     /// Yields to a script that has lost twice against plain writes. A write with tracked reads has had its turn in admission.
     private func reserveKeys() {

@@ -7,10 +7,9 @@ import Synchronization
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: the event loop is the owner of `client`, `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
+    // Unchecked: the event loop is the owner of `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
     let loop: ServerLoop
-    /// The user of its latest call, or else its address.
-    var client: Client
+    let memory: MemoryAccount
     let address: Client
     /// Time that requests used after a wait. It is charged to the connection's next quantum.
     var owedTime = TimeAmount.zero
@@ -21,8 +20,11 @@ package final class ClientShare: @unchecked Sendable {
     init(_ loop: ServerLoop, peer: PeerAddress = PeerAddress(nil)) {
         self.loop = loop
         address = loop.clients.client(at: peer)
-        client = address
+        memory = MemoryAccount(loop, client: address)
     }
+
+    /// The user of its latest call, or else its address.
+    var client: Client { memory.client }
 
     /// The flow in which the connection's socket is read and written.
     var flow: Flow { Flow(client: client, requestClass: .transfer) }
@@ -52,7 +54,7 @@ package final class ClientShare: @unchecked Sendable {
     fileprivate func take(_ count: Int) -> Bool {
         let limits = loop.configuration
         return bytes.withLock { own in
-            loop.unauthenticatedMemory.bytes.withLock { all in
+            loop.memory.pool.unauthenticatedBytes.withLock { all in
                 let fits =
                     own + count <= limits.maxBytesPerUnauthenticatedClient
                     && all + count <= limits.maxUnauthenticatedBytes
@@ -68,7 +70,7 @@ package final class ClientShare: @unchecked Sendable {
         bytes.withLock { own in
             let released = min(count, own)
             own -= released
-            loop.unauthenticatedMemory.bytes.withLock { $0 -= released }
+            loop.memory.pool.unauthenticatedBytes.withLock { $0 -= released }
         }
     }
 }

@@ -1,11 +1,10 @@
 // The units between which an overloaded member divides its resources, as in Kubernetes' API Priority and Fairness.
 
 import MoonraftBase
-import Synchronization
 
 /// A user, or an address without one, with all its connections to one event loop.
 ///
-/// Unchecked: the event loop is the owner of the variables. A call can end on any thread, so `callBytes` is atomic.
+/// Unchecked: the event loop is the owner of the variables.
 package final class Client: @unchecked Sendable {
     /// For metrics and the log: `user:alice` or `address:192.0.2.1`.
     package let name: String
@@ -17,12 +16,8 @@ package final class Client: @unchecked Sendable {
     /// The roles from which `weight` follows.
     var roles: [String] = []
     var weight = 1.0
-    /// The memory of its requests.
-    let callBytes = Atomic(0)
-    /// Its unsent responses.
-    var bufferedBytes = 0 { willSet { owner.assertCurrent() } }
-    /// Its open HTTP/2 streams.
-    var streams = 0 { willSet { owner.assertCurrent() } }
+    /// What its connections hold of the ``MemoryPool``.
+    var memory = MemoryUsage() { didSet { owner.assertCurrent() } }
     private let owner = ThreadOwner()
 
     init(name: String, user: String? = nil) {
@@ -83,7 +78,7 @@ package struct Throttling: Sendable {
         /// The time of an event loop.
         case time
         case memory
-        /// Room for entries on their way through the log.
+        /// Capacity for entries on their way through the log.
         case log
         /// The thread for long reads.
         case reads

@@ -68,7 +68,7 @@ extension ServerCall {
         guard share.isUnauthenticated else { return nil }
         let call = ServerCall(loop: share.loop)
         call.formerPeer = peer
-        call.carriedShare = share
+        call.gateway.share = share
         call.reservation = Reservation(share)
         if let authorization {
             Array("authorization".utf8).withUnsafeBytes { name in

@@ -28,8 +28,11 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private var context: ChannelHandlerContext?
     private var phase: Phase
     private var body: [UInt8] = []
-    /// Set from the time when a body turns out to be large until its response.
-    private var bodyPermit: BodyPermit?
+    /// The memory of the request, until its response begins.
+    private var memory: MemoryCharge
+    /// Set while a large body waits for its reservation.
+    private var memoryWaiter: MemoryAccount.Waiter?
+    private var lastReadAt: NIODeadline
     /// Set while an unauthenticated request is being read or served.
     private var unauthenticatedCall: ServerCall?
     private var responder: HTTPResponder?
@@ -38,7 +41,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private var isDraining = false
     private var isInputClosed = false
     private var hasResponded = false
-    private var chargedBytes = 0
     private var unwritableSince: NIODeadline?
 
     private init(
@@ -51,6 +53,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         self.isSecure = isSecure
         self.handler = handler
         self.input = input
+        memory = MemoryCharge(share.memory)
+        lastReadAt = acceptedAt
         phase = .head(since: acceptedAt)
     }
 
@@ -91,6 +95,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         loop.now = .now()
+        lastReadAt = loop.now
         switch (phase, unwrapInboundIn(data)) {
         case (.head, .head(let head)):
             input.headComplete()
@@ -116,9 +121,9 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
                 return reject(head, .tooManyRequests)
             }
             body.append(contentsOf: bytes.readableBytesView)
-            charge(body.count)
-            if bodyPermit == nil, loop.exceedsPartialBytes(own: body.count) { return reject(head, .serviceUnavailable) }
-            if body.count > RPCServerConfiguration.largeMessageBytes, bodyPermit == nil { awaitBody(of: head) }
+            memory.setIncomplete(body.count)
+            // The first bytes of a body always fit: a connection has one request at a time.
+            if body.count > RPCServerConfiguration.largeMessageBytes { reserveBody(of: head) }
         case (.body(let head, _), .end):
             respond(head)
         default:
@@ -160,13 +165,23 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     }
 
     /// Stops reading until there is memory for the whole body. Unauthenticated clients have limits of their own.
-    private func awaitBody(of head: HTTPRequestHead) {
-        guard unauthenticatedCall?.proveIdentity() ?? true else { return }
+    private func reserveBody(of head: HTTPRequestHead) {
+        guard !memory.hasBody, memoryWaiter == nil, unauthenticatedCall?.proveIdentity() ?? true else { return }
         let bytes = head.headers.first(name: "content-length").flatMap(Int.init) ?? loop.configuration.maxHTTPBodyBytes
-        bodyPermit = BodyPermit(bytes, for: share.client, on: loop) { [loop, share, input] in
-            loop.scheduler.add(to: share.flow) { input.isPaused = false }
+        if share.memory.hasCapacity(for: .largeBody) { return memory.reserveBody(bytes) }
+        input.isPaused = true
+        memoryWaiter = share.memory.wait(for: .largeBody) { [self] in
+            memoryWaiter = nil
+            memory.reserveBody(bytes)
+            lastReadAt = loop.now
+            if case .body = phase { phase = .body(head, since: loop.now) }
+            loop.scheduler.add(to: share.flow) { [self] in input.isPaused = memoryWaiter != nil }
         }
-        input.isPaused = bodyPermit?.isGranted == false
+    }
+
+    private func releaseMemory() {
+        if let waiter = memoryWaiter.take() { _ = share.memory.remove(waiter) }
+        memory.reset(to: share.memory)
     }
 
     private func respond(_ head: HTTPRequestHead) {
@@ -177,7 +192,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
             headers: head.headers.map { ($0.name, $0.value) }, body: body, peer: peer, isSecure: isSecure,
             share: share)
         body = []
-        charge(0)
+        memory.setIncomplete(0)
         let responder = HTTPResponder(
             self, loop: loop, isHead: head.method == .HEAD,
             keepsAlive: head.isKeepAlive && !isDraining, version: head.version)
@@ -201,7 +216,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private func reject(_ request: HTTPRequestHead, _ status: HTTPResponseStatus) {
         loop.refused(.malformed, peer, "HTTP/1.1 body too large")
         body = []
-        charge(0)
         let rejection = BodyRejection(status)
         var head = rejection.head(request.version)
         head.headers.add(name: "connection", value: "close")
@@ -210,20 +224,15 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         finish(keepsAlive: false)
     }
 
-    /// Counts the bytes of an incomplete request towards the limit of the loop.
-    private func charge(_ bytes: Int) {
-        loop.partialBytes += bytes - chargedBytes
-        chargedBytes = bytes
-    }
-
     // MARK: Called by the responder
 
     /// The WebSocket's handlers go in front of the HTTP handlers and take all input. The response goes around the HTTP
     /// handlers, so NIO's pipeline handler keeps holding whatever followed the request, and they never write again.
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
         guard case .responding = phase, let context else { return nil }
-        let webSocket = WebSocket(loop, reserve: unauthenticatedCall.take().map { call in { call.reserve($0) } })
+        let webSocket = WebSocket(share.memory, reserve: unauthenticatedCall.take().map { call in { call.reserve($0) } })
         do { try webSocket.install(after: input, in: context.pipeline) } catch { return nil }
+        releaseMemory()
         responder = nil
         phase = .upgraded(webSocket)
         input.webSocket = webSocket
@@ -252,7 +261,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
 
     func send(_ head: HTTPResponseHead) {
         // The response may be a stream without an end.
-        bodyPermit = nil
+        releaseMemory()
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
     }
 
@@ -262,10 +271,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         let part = wrapOutboundOut(.body(.byteBuffer(bytes)))
         guard let context else { return }
         guard count > RPCServerConfiguration.largeMessageBytes else { return context.write(part, promise: nil) }
-        loop.chargeOutput(count, to: share.client)
-        context.write(part).assumeIsolated().whenComplete { [loop, client = share.client] _ in
-            loop.chargeOutput(-count, to: client)
-        }
+        share.memory.add(count, as: .responses)
+        context.write(part).assumeIsolated().whenComplete { [share] _ in share.memory.add(-count, as: .responses) }
     }
 
     func flush() { context?.flush() }
@@ -286,12 +293,22 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
 
     // MARK: Time and end
 
+    /// Since when the client has read nothing of its response, or sent nothing of its body.
+    private var stalledSince: NIODeadline? {
+        if case .body = phase, !input.isPaused { lastReadAt } else { unwritableSince }
+    }
+
     func sweep(now: NIODeadline) {
         guard let context else { return }
         let limits = loop.configuration
         if let unwritableSince, unwritableSince + limits.stalledConnectionTimeout <= now {
             return context.close(promise: nil)
         }
+        if let stalledSince, share.memory.mustEvict(stalledSince: stalledSince, now: now) {
+            loop.refused(.stalled, peer)
+            return context.close(promise: nil)
+        }
+        if stalledSince == nil { share.memory.reportStarvation(now: now) }
         let isLate: Bool
         switch phase {
         case .head(let since):
@@ -302,7 +319,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
                 isLate = since + limits.idleTimeout <= now
             }
         case .body(_, let since):
-            isLate = since + limits.requestReceiveTimeout <= now
+            isLate = memoryWaiter == nil && since + limits.requestReceiveTimeout <= now
         case .responding: isLate = false
         case .upgraded(let webSocket):
             isLate = webSocket.sweep(now: now)
@@ -331,8 +348,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         input.inputEnded = nil
         waiting = nil
         unauthenticatedCall = nil
-        bodyPermit = nil
-        charge(0)
+        releaseMemory()
         if case .upgraded(let webSocket) = phase {
             input.webSocket = nil
             phase = .responding

@@ -30,7 +30,7 @@ package final class WebSocket: ChannelInboundHandler {
     private var message: (opcode: WebSocketOpcode, bytes: [UInt8])?
     /// Bytes read since the last whole frame. The decoder holds these, and at most the rest of one earlier read.
     private var undecodedBytes = 0
-    private var chargedBytes = 0
+    private var memory: MemoryCharge
     private var isSendingMessage = false
     private var isPongUnsent = false
     /// The payload of the newest ping that arrived while a pong was unsent.
@@ -40,8 +40,9 @@ package final class WebSocket: ChannelInboundHandler {
     private var pingSentAt: NIODeadline?
     private var closingSince: NIODeadline?
 
-    init(_ loop: ServerLoop, reserve: ((Int) -> Bool)?) {
-        self.loop = loop
+    init(_ account: MemoryAccount, reserve: ((Int) -> Bool)?) {
+        loop = account.loop
+        memory = MemoryCharge(account)
         self.reserve = reserve
         maxMessageBytes = min(loop.configuration.maxHTTPBodyBytes, Int(UInt32.max))
         lastReadAt = loop.now
@@ -141,8 +142,8 @@ package final class WebSocket: ChannelInboundHandler {
     }
 
     package func channelReadComplete(context: ChannelHandlerContext) {
-        charge(undecodedBytes + (message?.bytes.count ?? 0))
-        if loop.exceedsPartialBytes(own: chargedBytes) { end(.tryAgainLater, "too many bytes of incomplete messages") }
+        memory.setIncomplete(undecodedBytes + (message?.bytes.count ?? 0))
+        if memory.held.calls > 0, memory.isExceeded { end(.tryAgainLater, "too many bytes of incomplete messages") }
         // The HTTP handlers behind this one ask for no more input, because their request never gets its response.
         context.read()
     }
@@ -153,12 +154,6 @@ package final class WebSocket: ChannelInboundHandler {
         case .fragmentedControlFrame, .multiByteControlFrameLength: end(.protocolError, "a control frame is too long")
         case nil: context.fireErrorCaught(error)
         }
-    }
-
-    /// Counts the bytes of an incomplete message towards the limit of the loop.
-    private func charge(_ bytes: Int) {
-        loop.partialBytes += bytes - chargedBytes
-        chargedBytes = bytes
     }
 
     // MARK: Time and end
@@ -176,7 +171,7 @@ package final class WebSocket: ChannelInboundHandler {
         message = nil
         undecodedBytes = 0
         reserve = nil
-        charge(0)
+        memory.setIncomplete(0)
         isClosing = true
         let onClose = onClose
         self.onClose = nil

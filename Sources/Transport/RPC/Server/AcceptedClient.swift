@@ -26,12 +26,12 @@ package final class AcceptedClient: @unchecked Sendable {
     package func verified(certificateName: String) {
         loop.assertOwner()
         peer.certificateName = certificateName
-        if !certificateName.isEmpty { share.client = loop.clients.client(user: certificateName, roles: []) }
+        if !certificateName.isEmpty { share.memory.client = loop.clients.client(user: certificateName, roles: []) }
     }
 
     func markAsAdminSocket() {
         peer.isAdminSocket = true
-        share.client = loop.clients.client(at: peer)
+        share.memory.client = loop.clients.client(at: peer)
     }
 
     /// The connection ends without a request. The first reason is counted and reported.

@@ -20,3 +20,14 @@ extension CallTransport {
     /// Only ranges, transactions and watches respond in parts.
     package func send(part: UnsafeRawBufferPointer, isLast: Bool) { preconditionFailure("\(self) takes no parts") }
 }
+
+/// What a call has in place of a connection and a stream if it did not arrive as gRPC.
+struct GatewayState {
+    /// Nil for a gRPC call, and once the call has closed.
+    var transport: (any CallTransport)?
+    /// The share of the client's connection.
+    var share: ClientShare?
+    /// Whether the loop will pass the output on at the end of its iteration, and whether a task of the scheduler will.
+    var isMarked = false
+    var isOutputScheduled = false
+}

@@ -20,6 +20,8 @@ package enum ConnectionRefusal: Int, CaseIterable, Sendable {
     case scheme
     /// Too many TLS handshakes were waiting.
     case busy
+    /// The peer made no progress, and others needed the memory that it held.
+    case stalled
 
     /// The name in metrics and log lines.
     package var name: String { "\(self)" }

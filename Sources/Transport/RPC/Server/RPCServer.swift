@@ -50,11 +50,8 @@ package final class RPCServer: Sendable {
         var loops: [ServerLoop] = []
         var boxes: [NIOLoopBoundBox<ActiveServices?>] = []
         var indexes: [ObjectIdentifier: Int] = [:]
-        let unauthenticatedMemory = UnauthenticatedMemory()
         for (index, eventLoop) in group.makeIterator().enumerated() {
-            let loop = ServerLoop(
-                eventLoop: eventLoop, index: index, configuration: configuration,
-                unauthenticatedMemory: unauthenticatedMemory)
+            let loop = ServerLoop(eventLoop: eventLoop, index: index, configuration: configuration)
             let box = NIOLoopBoundBox<ActiveServices?>.makeEmptyBox(eventLoop: eventLoop)
             try eventLoop.submit {
                 let services = makeServices(loop)

@@ -1,3 +1,4 @@
+import MoonraftBase
 import NIOCore
 
 /// Every limit of the server. Those that operators can set have their defaults in `ConnectionLimits`.
@@ -6,41 +7,28 @@ package struct RPCServerConfiguration: Sendable {
 
     /// Longest request message in bytes. Longer messages are rejected with ResourceExhausted.
     package var maxReceiveMessageBytes: Int
-    /// Bytes of incomplete request messages that are held for one connection.
-    package var maxPartialBytesPerConnection = 64 << 20
-    /// Bytes of incomplete request messages that are held for all connections of one loop. Beyond it, a connection may
-    /// still use its equal share of these bytes.
-    package var maxPartialBytesPerLoop = 256 << 20
-
-    /// Longer messages need a `BodyPermit`, and wait in queues of their own.
+    /// Longer messages need a reservation, and wait in queues of their own.
     package static let largeMessageBytes = 64 << 10
-    /// The memory of the large requests of one loop. Further ones wait.
-    package var maxBodyBytesPerLoop = 64 << 20
-    /// The memory of all other requests of one loop. A client that holds too much of it is rejected.
-    package var maxCallBytesPerLoop = 128 << 20
+    /// The error for a message of this length in bytes, if the method never takes one. It spares the client a wait for memory.
+    package var sizeError: (@Sendable (MethodID, Int) -> RPCStatus?)?
 
-    /// A client that holds no more requests, or no more responses, than this gets more whatever the others hold.
-    package var assuredBytesPerClient: Int { min(256 << 10, maxCallBytesPerLoop / 128, maxBufferedBytesPerLoop / 128) }
+    // MARK: Memory
+
+    /// The memory of all clients. Copies of the configuration share it.
+    package var memory = MemoryPool { 1 << 30 }
+    /// While others get no memory, a connection or stream that has made no progress for this long is ended.
+    package var evictionTimeout = TimeAmount.seconds(5)
 
     // MARK: Streams and windows
 
-    /// Open streams per connection, advertised in SETTINGS.
+    /// Open streams per connection, at most. `BackPressure` advertises fewer, and smaller windows, if memory is short.
     package var maxConcurrentStreams: Int
-    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal share of them, and a
-    /// client an eighth.
-    package var maxStreamsPerLoop = 100_000
     /// Receive window of each stream in bytes.
     package var initialWindowBytes: Int
     /// Receive window of each connection in bytes.
     package var connectionWindowBytes: Int
     /// Size of the header list of one request (RFC 9113, section 6.5.2: names, values, and 32 bytes for each header).
     package var maxHeaderListBytes: Int
-    /// Metadata of the open calls of one connection, in bytes. Further calls are rejected with ResourceExhausted.
-    package var maxMetadataBytesPerConnection = 32 << 20
-    /// The same for all connections of one loop. Each connection may still use its guaranteed minimum, so a few clients
-    /// cannot starve the others.
-    package var maxMetadataBytesPerLoop = 256 << 20
-    package var assuredMetadataBytesPerConnection = 256 << 10
 
     // MARK: Output
 
@@ -48,14 +36,9 @@ package struct RPCServerConfiguration: Sendable {
     package var writeBufferHighWaterBytes: Int
     /// Below this many unsent bytes it becomes writable again.
     package var writeBufferLowWaterBytes: Int
-    /// Unsent response bytes per connection. Above it, responses of 4 KiB or more are replaced by ResourceExhausted
-    /// until the peer reads. A single response may exceed it.
+    /// Unsent response bytes per connection. Large responses wait above half of it. Those that cannot wait
+    /// are dropped above all of it.
     package var maxBufferedBytesPerConnection: Int
-    /// The same for all connections of one loop.
-    package var maxBufferedBytesPerLoop = 512 << 20
-    /// How far that limit may be exceeded before a response that is already built is replaced. Its write has happened by then,
-    /// and a few large reads can fill a small limit.
-    package var overdraftBytes = 0
     /// A stream that has sent none of its pending bytes for this long is reset.
     package var stalledStreamTimeout = TimeAmount.minutes(5)
     /// A connection whose socket has accepted no output for this long is closed.

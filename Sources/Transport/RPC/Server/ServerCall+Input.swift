@@ -9,9 +9,10 @@ extension ServerCall {
         if isOpen, !reserve(chunk.count) { finish(.unauthenticatedLimit) }
         switch state.receiveData() {
         case .read:
-            if bodyPermit == nil { connection?.consume(chunk.count, self) }
+            // The window of a unary call opens with its reservation.
+            if !state.phase.awaitsRequest || isFromUnauthenticatedClient { connection?.consume(chunk.count, self) }
         case .keep:
-            unconsumedBytes += chunk.count
+            input.unconsumedBytes += chunk.count
             append(chunk)
             return true
         case .drop:
@@ -23,28 +24,24 @@ extension ServerCall {
             return true
         }
         let used: Int
-        if assembly.isEmpty {
+        if input.bytes.isEmpty {
             used = parse(chunk, endsRequest: ends)
             if used < chunk.count, isOpen {
                 append(UnsafeRawBufferPointer(rebasing: chunk[used...]))
             }
         } else {
             append(chunk)
-            used = parseAssembly(endsRequest: ends)
+            used = parseInput(endsRequest: ends)
         }
-        if !ends, state.phase.awaitsRequest, let length = announcedLength,
-            length > RPCServerConfiguration.largeMessageBytes
-        {
-            awaitBody(bytes: 5 + length)
-        }
-        perform(state.finishDelivery(hasRest: !assembly.isEmpty))
+        if !ends { reserveBodyIfNeeded() }
+        perform(state.finishDelivery(hasRest: !input.bytes.isEmpty))
         return used > 0 || !isOpen
     }
 
     /// The client has ended the request, and all of it has been received.
     func endRequest() {
         if page != nil { return endPage() }
-        perform(state.endRequest(hasRest: !assembly.isEmpty))
+        perform(state.endRequest(hasRest: !input.bytes.isEmpty))
     }
 
     /// Stops the delivery of messages. The client may then send at most one more window.
@@ -55,11 +52,11 @@ extension ServerCall {
     /// Delivers the messages that have arrived in the meantime, and continues.
     package func resumeReceiving() {
         guard state.resume() else { return }
-        _ = parseAssembly(endsRequest: false)
-        let action = state.finishDelivery(hasRest: !assembly.isEmpty)
-        if unconsumedBytes > 0, !state.phase.isPaused, let connection {
-            connection.consume(unconsumedBytes, self)
-            unconsumedBytes = 0
+        _ = parseInput(endsRequest: false)
+        let action = state.finishDelivery(hasRest: !input.bytes.isEmpty)
+        if input.unconsumedBytes > 0, !state.phase.isPaused, let connection {
+            connection.consume(input.unconsumedBytes, self)
+            input.unconsumedBytes = 0
         }
         perform(action)
     }
@@ -68,12 +65,12 @@ extension ServerCall {
         switch action {
         case .nothing: break
         case .deliverHeld:
-            let taken = assembly
-            assembly = []
+            let taken = input.bytes
+            input.bytes = []
             taken.withUnsafeBytes { bytes in
                 _ = deliver(UnsafeRawBufferPointer(rebasing: bytes[5...]), flag: bytes[0])
             }
-            chargeAssembly()
+            chargeInput()
         case .halfClose: handler?.halfClosed(self)
         case .rejectTruncated: finish(RPCStatus(.internal, "unexpected EOF"))
         case .rejectEmpty: finish(.noRequestMessage)
@@ -82,52 +79,37 @@ extension ServerCall {
 
     // MARK: Bytes without a whole message
 
-    func dropAssembly() {
-        if assembly.isEmpty && assemblyCharge == 0 { return }
-        if assembly.capacity > 8192 { assembly = [] } else { assembly.removeAll(keepingCapacity: true) }
-        chargeAssembly()
+    func dropInput() {
+        if input.bytes.isEmpty { return }
+        input.removeAll()
+        chargeInput()
     }
 
-    private func chargeAssembly() {
-        let change = assembly.count - assemblyCharge
-        if change == 0 { return }
-        assemblyCharge = assembly.count
-        connection?.partialBytes += change
-        loop.partialBytes += change
-    }
+    private func chargeInput() { memory.setIncomplete(input.bytes.count) }
 
     func append(_ bytes: UnsafeRawBufferPointer) {
-        assembly.append(contentsOf: bytes)
-        chargeAssembly()
-        if bodyPermit != nil { return }
-        let own = connection?.partialBytes ?? assembly.count
-        if own > loop.configuration.maxPartialBytesPerConnection || loop.exceedsPartialBytes(own: own) {
-            finish(RPCStatus(.resourceExhausted, "grpc: too many bytes of incomplete request messages"))
-        }
+        input.bytes.append(contentsOf: bytes)
+        chargeInput()
+        if let error = memoryError() { finish(error) }
     }
 
-    /// The length of the first message in `assembly`; nil before its prefix is complete.
-    private var announcedLength: Int? {
-        assembly.count < 5 ? nil : assembly[1..<5].reduce(0) { $0 << 8 | Int($1) }
-    }
-
-    private func parseAssembly(endsRequest: Bool) -> Int {
-        guard let length = announcedLength else { return 0 }
+    private func parseInput(endsRequest: Bool) -> Int {
+        guard let length = input.announcedLength else { return 0 }
         // Large messages are usually incomplete here. Check the length before anything is moved.
-        if assembly[0] <= 1, length <= loop.configuration.maxReceiveMessageBytes, assembly.count < 5 + length {
+        if input.bytes[0] <= 1, length <= loop.configuration.maxReceiveMessageBytes, input.bytes.count < 5 + length {
             return 0
         }
-        let taken = assembly
-        assembly = []
+        let taken = input.bytes
+        input.bytes = []
         let used = taken.withUnsafeBytes { parse($0, endsRequest: endsRequest) }
         if isOpen {
             if used == 0 {
-                assembly = taken
+                input.bytes = taken
             } else if used < taken.count {
-                assembly = Array(taken[used...])
+                input.bytes = Array(taken[used...])
             }
         }
-        chargeAssembly()
+        chargeInput()
         return used
     }
 
@@ -176,13 +158,24 @@ extension ServerCall {
         loop.statistics.messageBytesIn &+= UInt64(message.count)
         if let unary = entry.unary {
             unchargedBytes += message.count
+            isLarge = message.count > RPCServerConfiguration.largeMessageBytes
+            stopWaitingForBody()
+            memory.addMessage(message.count)
+            if message.count > Self.smallResponseBytes, let error = memoryError() { return finish(error) }
             return unary(self, message)
         }
         charge(Load(requests: 1, bytes: UInt64(message.count)))
-        if keepsMessages, message.count > Self.smallResponseBytes, !hold(messageBytes: message.count) {
-            return finish(.tooMuchMemory)
+        if keepsMessages, message.count > Self.smallResponseBytes, !keep(messageBytes: message.count) {
+            return
         }
         handler?.received(message, self)
+    }
+
+    private func keep(messageBytes: Int) -> Bool {
+        isLarge = messageBytes > RPCServerConfiguration.largeMessageBytes
+        guard let error = chargeSubscription(messageBytes) else { return true }
+        finish(error)
+        return false
     }
 
     private func rejectUnauthenticated() -> Bool {
@@ -229,7 +222,7 @@ extension ServerCall {
         }
         switch flag {
         case 0: return nil
-        case 1 where isGzip: return nil
+        case 1 where input.isGzip: return nil
         // Encodings other than gzip and identity were rejected with the headers. The message is grpc-go's, but grpc-go
         // returns Internal here, and Unimplemented for all other missing compressions (docs/reference/divergence.md).
         case 1:

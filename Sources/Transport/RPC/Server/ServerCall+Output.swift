@@ -13,7 +13,7 @@ extension ServerCall {
 
     /// Completes a unary call with its one message and status OK. A large array is not copied.
     ///
-    /// - Parameter hadRoom: there was room when the response was begun, so it is not rejected now.
+    /// - Parameter hadRoom: the call had capacity when the response was begun, so it is not dropped now.
     package func respond(_ message: [UInt8], hadRoom: Bool = false) {
         guard hadRoom ? canSend(message.count) : canRespond(message.count) else { return }
         output.append(message: message)
@@ -59,7 +59,7 @@ extension ServerCall {
         if !trailers.isEmpty { self.trailers.append(contentsOf: trailers) }
         noteDuration(status.code)
         perform(state.finish(hasMessage: false))
-        if !assembly.isEmpty { dropAssembly() }
+        dropInput()
     }
 
     /// Ends the stream at once without a status, and drops the queue.
@@ -69,9 +69,9 @@ extension ServerCall {
         if status == .ok { status = RPCStatus(.cancelled, "stream reset by the server") }
         if isOpen { noteDuration(status.code) }
         state.reset()
-        if !assembly.isEmpty { dropAssembly() }
+        dropInput()
         dropOutput()
-        if let connection { connection.submit(.reset(code), self) } else { markCarried() }
+        if let connection { connection.submit(.reset(code), self) } else { markForGateway() }
     }
 
     /// Adds trailing metadata to the response, whatever its status will be. Names must be lower case.
@@ -88,6 +88,7 @@ extension ServerCall {
     func canSend(_ size: Int) -> Bool {
         loop.assertOwner()
         guard isOpen, entry != nil else { return false }
+        if output.count == 0 { progressAt = loop.now }
         loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)
         unchargedBytes += size
@@ -95,18 +96,13 @@ extension ServerCall {
         return true
     }
 
-    /// Shorter responses are sent even if the peer does not read.
-    package static let smallResponseBytes = 4096
-
     private func canRespond(_ size: Int) -> Bool {
         guard canSend(size) else { return false }
         if size < Self.smallResponseBytes { return true }
         // Building a large response took time, which belongs to the duration of the call.
         if size >= 256 << 10 { loop.now = .now() }
-        if !state.phase.hasResponse, connection?.isOverBuffered == true {
-            finish(
-                RPCStatus(
-                    .resourceExhausted, "grpc: too many unread response bytes on this connection"))
+        if !state.phase.hasResponse, mustDropResponse(bytes: size) {
+            finish(.responseDropped)
             return false
         }
         return true
@@ -115,7 +111,7 @@ extension ServerCall {
     private func finishResponse() {
         noteDuration(.ok)
         let action = state.finish(hasMessage: true)
-        if !assembly.isEmpty { dropAssembly() }
+        dropInput()
         chargeOutput()
         perform(action)
     }
@@ -128,7 +124,7 @@ extension ServerCall {
     }
 
     private func perform(_ action: CallState.SendAction) {
-        guard let connection else { return markCarried() }
+        guard let connection else { return markForGateway() }
         switch action {
         case .nothing: break
         case .submitHeaders: connection.submit(.head, self)
@@ -137,17 +133,6 @@ extension ServerCall {
             connection.submit(.trailersOnly(httpStatus: 200), self)
         case .resume: connection.wake(self)
         }
-    }
-
-    /// Updates the number of unsent bytes of the connection and the loop.
-    func chargeOutput() {
-        let charge = output.count + (partialResponse?.heldBytes ?? 0)
-        let change = charge - outputCharge
-        if change == 0 { return }
-        if outputCharge == 0 { progressAt = loop.now }
-        outputCharge = charge
-        connection?.bufferedBytes += change
-        loop.chargeOutput(change, to: client)
     }
 
     func dropOutput() {

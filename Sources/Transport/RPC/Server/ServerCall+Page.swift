@@ -14,25 +14,23 @@ extension ServerCall {
 
     /// Takes a part of the body.
     func receivePage(_ chunk: UnsafeRawBufferPointer, _ connection: ServerConnection) {
-        if bodyPermit == nil { connection.consume(chunk.count, self) }
+        if !memory.hasBody, memoryWaiter == nil { connection.consume(chunk.count, self) }
         guard isOpen else { return }
-        if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
+        if input.bytes.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
             page?.rejectBody()
         } else if !reserve(chunk.count) {
             finish(.unauthenticatedLimit)
         } else {
             append(chunk)
-            // The stream's window opens by itself once half of it is used.
-            guard assembly.count >= FrameHeader.maxLength else { return }
-            let limit = loop.configuration.maxHTTPBodyBytes
-            awaitBody(bytes: min(limit, assembly.count + min(limit, stream.missingBytes ?? limit)))
+            reserveBodyIfNeeded()
         }
     }
 
     /// The whole request has arrived.
     func endPage() {
-        let body = assembly
-        dropAssembly()
+        let body = input.bytes
+        dropInput()
+        stopWaitingForBody()
         guard case .halfClose = state.endRequest(hasRest: false), let page else { return }
         var headers: [(name: String, value: String)] = metadata.strings.map {
             ($0.name == ":authority" ? "host" : $0.name, $0.value)
@@ -44,8 +42,13 @@ extension ServerCall {
     /// Queues a part of the response's body. Without bytes, only its head is sent.
     func sendPage(_ bytes: ByteBuffer) {
         guard isOpen else { return }
-        // The response may be a stream without an end.
-        bodyPermit = nil
+        // The response may be a stream without an end. Like a gRPC stream, it must not count towards back-pressure.
+        memory.set(.bodies, to: 0)
+        if input.bytes.isEmpty {
+            memory.add(memory.held.calls, as: .subscriptions)
+            memory.set(.calls, to: 0)
+        }
+        if output.count == 0 { progressAt = loop.now }
         bytes.withUnsafeReadableBytes { output.append(plain: $0) }
         sent()
     }

@@ -19,6 +19,7 @@ extension ServerCall {
     package func send(part: [UInt8]) {
         guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
         guard part.count <= missing else { return finish(.wrongLength) }
+        if output.count == 0 { progressAt = loop.now }
         if isCarried { output.beginMessage(length: part.count, flag: part.count == missing ? .lastPart : .part) }
         output.append(part: part)
         partialResponse?.missingBytes -= part.count

@@ -14,19 +14,20 @@ extension ServerCall: FlushedConnection {
     ) -> ServerCall? {
         guard let entry = routes.find(method) else { return nil }
         let call = ServerCall(loop: loop)
-        call.transport = transport
+        call.gateway.transport = transport
         for field in metadata {
             field.name.withUnsafeBytes { name in
                 field.value.withUnsafeBytes { call.metadata.append(name: name, value: $0) }
             }
         }
         call.formerPeer = peer
-        call.carriedShare = share
+        call.gateway.share = share
         if let share { call.client = share.client }
         call.arrivedAt = loop.now
-        let hasRoom = share.map(call.join) ?? true
+        call.memory.reset(to: share?.memory ?? MemoryAccount(loop, client: call.client))
+        let error = share.map(call.join) == false ? .unauthenticatedLimit : call.chargeHead(isStream: entry.unary == nil)
         call.begin(entry, timeout: timeout, isGzip: false)
-        if !hasRoom { call.finish(.unauthenticatedLimit) }
+        if let error { call.finish(error) }
         return call
     }
 
@@ -59,30 +60,30 @@ extension ServerCall: FlushedConnection {
     /// The client has disconnected.
     package func cancel() {
         guard transport != nil else { return }
-        transport = nil
+        gateway.transport = nil
         closed()
     }
 
     /// The server drains.
     package func drain() { if isOpen { handler?.draining(self) } }
 
-    package func transportIsWritable() { markCarried() }
+    package func transportIsWritable() { markForGateway() }
 
     /// Passes the output to the transport at the end of the loop's iteration. So a handler may still use its call after it
     /// has responded, and related responses are written together.
-    func markCarried() {
-        guard transport != nil, !isMarked else { return }
-        isMarked = true
+    func markForGateway() {
+        guard transport != nil, !gateway.isMarked else { return }
+        gateway.isMarked = true
         loop.markDirty(self)
     }
 
     func flushMarked() {
-        isMarked = false
-        carryOutput()
+        gateway.isMarked = false
+        sendToGateway()
     }
 
     /// - Parameter hasTurn: whether the scheduler has chosen this call. It then passes on at least one message.
-    private func carryOutput(hasTurn: Bool = false) {
+    private func sendToGateway(hasTurn: Bool = false) {
         var hasTurn = hasTurn
         while output.count > 0, let transport, transport.isWritable {
             // A transport may take long to convert a message.
@@ -111,11 +112,11 @@ extension ServerCall: FlushedConnection {
     }
 
     private func scheduleOutput() {
-        if isOutputScheduled { return }
-        isOutputScheduled = true
+        if gateway.isOutputScheduled { return }
+        gateway.isOutputScheduled = true
         loop.scheduler.add(to: flow) { [self] in
-            isOutputScheduled = false
-            carryOutput(hasTurn: true)
+            gateway.isOutputScheduled = false
+            sendToGateway(hasTurn: true)
         }
     }
 }

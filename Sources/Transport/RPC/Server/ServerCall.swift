@@ -22,9 +22,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var entry: RouteTable.Entry?
     /// Set if this is a plain HTTP request. `handler` is then the same object.
     var page: (any PageStream)?
-    /// Set if the call did not arrive as gRPC. There is no connection then.
-    var transport: (any CallTransport)?
-    var isMarked = false
+    var gateway = GatewayState()
     package internal(set) var method = MethodID(rawValue: 0)
     /// Receives the events of the stream. A unary call needs one only to learn that it was closed.
     package var handler: (any CallHandler)?
@@ -36,19 +34,11 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package internal(set) var arrivedAt = NIODeadline.uptimeNanoseconds(0)
 
     var state = CallState()
-    /// Messages with the compressed flag are gzip members.
-    var isGzip = false
-    /// Bytes received while the handler took no messages. They still count towards the stream's window.
-    var unconsumedBytes = 0
-    /// Request bytes that no handler has taken: an incomplete message, one that waits for the end of the request, or
-    /// whole messages while the handler is paused.
-    var assembly: [UInt8] = []
-    var assemblyCharge = 0
+    var input = CallInput()
     var output = OutputQueue()
-    var outputCharge = 0
     /// Set while a response that is sent in parts is incomplete.
     var partialResponse: PartialResponse?
-    /// When pending bytes were last sent; for the stall timeout.
+    /// Since when the client could have sent its request, or read more of its response.
     var progressAt = NIODeadline.uptimeNanoseconds(0)
     package internal(set) var status = RPCStatus.ok
     var trailers: [(String, String)] = []
@@ -57,7 +47,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Set if the call began on an unauthenticated connection. It stays after the call has closed.
     var reservation: Reservation?
 
-    /// Who pays for the call's time and memory.
+    /// Who pays for the call's time.
     package internal(set) var client: Client
     /// The account of the prefix of its keys, if it has any.
     package var prefixAccount: LoadAccount?
@@ -69,23 +59,18 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var isIdentified = false
     package var requestClass = RequestClass.normal
     var isLarge = false
-    /// Whether the handler of a stream keeps its messages until the end. Long ones are then charged like a unary request.
+    /// Whether the handler of a stream keeps its messages until the end. Long ones are then charged to it.
     package var keepsMessages = false
-    /// The share of the connection, for a call that did not arrive as gRPC.
-    var carriedShare: ClientShare?
-    /// What the call adds to `Client.callBytes`.
-    var heldBytes = 0
-    var bodyPermit: BodyPermit?
-    /// Whether a task of the scheduler will deliver the next messages, and pass the output to the `transport`.
-    var isInputScheduled = false
-    var isOutputScheduled = false
+    /// It lasts until nothing refers to the call. So the queues in which calls wait need no limits of their own.
+    var memory = MemoryCharge()
+    var memoryWaiter: MemoryAccount.Waiter?
 
     init(loop: ServerLoop) {
         self.loop = loop
         client = loop.clients.member
     }
 
-    deinit { releaseHeldBytes() }
+    var transport: (any CallTransport)? { gateway.transport }
 
     // MARK: Properties for handlers
 
@@ -120,15 +105,6 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         connection.map { ObjectIdentifier($0) } ?? transport.map { ObjectIdentifier($0) }
     }
 
-    /// Whether the peer has read enough for another large response to be worth building.
-    package var hasRoom: Bool { connection?.hasRoom ?? clientHasRoom }
-
-    /// Calls `body` once when ``hasRoom`` is true again. Calls of one connection are served in order. If the connection
-    /// ends first, `body` is not called.
-    package func whenRoom(_ body: @escaping () -> Void) {
-        if let connection { connection.waitForRoom(body) } else { whenClientHasRoom(body) }
-    }
-
     /// The value of `:authority`: the host that the client wants to reach.
     package var authority: String? { metadata.string(":authority") }
 
@@ -138,7 +114,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     func begin(_ entry: RouteTable.Entry, timeout: TimeAmount?, isGzip: Bool) {
         self.entry = entry
         method = entry.method
-        self.isGzip = isGzip
+        input.isGzip = isGzip
         state.begin(isUnary: entry.unary != nil)
         loop.statistics.started[entry.method.rawValue] &+= 1
         if let timeout {
@@ -181,7 +157,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// The stream is gone. Runs once per stream.
     func closed() {
         loop.disarm(self)
-        loop.stopWaitingForRoom(self)
+        let waiting = memoryWaiter == nil ? nil : stopWaiting()
         let wasAnswered = state.close()
         if !wasAnswered {
             noteDuration(.cancelled)
@@ -192,14 +168,15 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
             loop.statistics.handled[method.rawValue * 17 + Int(code.rawValue)] &+= 1
         }
         dropOutput()
-        dropAssembly()
+        dropInput()
         connection = nil
-        transport = nil
+        gateway.transport = nil
         if page != nil { page = nil }
         if let handler {
             self.handler = nil
             handler.closed(self)
         }
+        waiting?()
         userState = nil
         metadata.removeAll()
     }
@@ -211,13 +188,12 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         handler = nil
         userState = nil
         deadline = nil
-        unconsumedBytes = 0
+        input.unconsumedBytes = 0
         status = .ok
         if !trailers.isEmpty { trailers = [] }
         if formerPeer != nil { formerPeer = nil }
         if reservation != nil { reservation = nil }
-        releaseHeldBytes()
-        if bodyPermit != nil { bodyPermit = nil }
+        memory.reset(to: nil)
         prefixAccount = nil
         unchargedBytes = 0
         steps = CallSteps()

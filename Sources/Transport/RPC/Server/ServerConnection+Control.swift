@@ -3,23 +3,18 @@
 import NIOCore
 
 extension ServerConnection {
-    /// The receive window of the connection. No frame can make it smaller than it is at first.
-    var receiveWindowBytes: Int { max(loop.configuration.connectionWindowBytes, FlowControl.initialWindow) }
-
     func announceSettings() {
-        let limits = loop.configuration
+        unacknowledgedSettings += 1
         control.writeSettings([
-            (.maxConcurrentStreams, limits.maxConcurrentStreams), (.initialWindowSize, limits.initialWindowBytes),
-            (.maxHeaderListSize, limits.maxHeaderListBytes),
+            (.maxConcurrentStreams, backPressure.streams), (.initialWindowSize, backPressure.streamWindow),
+            (.maxHeaderListSize, loop.configuration.maxHeaderListBytes),
         ])
-        let more = receiveWindowBytes - FlowControl.initialWindow
-        if more > 0 { control.writeWindowUpdate(stream: 0, increment: more) }
     }
 
     func receivedSettings(_ header: FrameHeader, _ entries: UnsafeRawBufferPointer) throws(Violation) {
         if header.flags.contains(.acknowledgement) {
-            // The server sends SETTINGS only once.
-            guard !areSettingsKnown else { throw .malformed("unexpected SETTINGS acknowledgement") }
+            guard unacknowledgedSettings > 0 else { throw .malformed("unexpected SETTINGS acknowledgement") }
+            unacknowledgedSettings -= 1
             areSettingsKnown = true
             return
         }

@@ -49,9 +49,10 @@ extension ServerConnection {
         let call = shared.calls.take() ?? ServerCall(loop: loop)
         call.connection = self
         call.client = share.client
-        share.client.streams += 1
+        call.memory.reset(to: share.memory)
         call.stream = StreamState(id: stream)
         call.arrivedAt = loop.now
+        call.progressAt = loop.now
         streams.add(call, id: stream)
         lastServedStream = stream
         loop.statistics.streamsOpen += 1
@@ -73,14 +74,11 @@ extension ServerConnection {
             try peerGuard.provoked("header list too large", now: loop.now)
             return reject(call, RPCStatus(.resourceExhausted, "grpc: request header list too large"))
         }
-        guard chargeMetadata(call) else {
-            return reject(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
-        }
         guard call.join(share) else {
             return reject(call, .unauthenticatedLimit, httpStatus: head.pagePath == nil ? 200 : 429)
         }
-        if loop.exceedsStreams(own: streams.count, of: call.client) {
-            return reject(call, RPCStatus(.resourceExhausted, "grpc: too many open streams"))
+        if let error = call.chargeHead(isStream: route?.stream != nil) {
+            return reject(call, error, httpStatus: head.pagePath == nil ? 200 : 503)
         }
         if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
         if let rejection = head.rejection(isRouted: route != nil, unknown: { shared.routes.unknownPathStatus($0) }) {
@@ -88,24 +86,6 @@ extension ServerConnection {
             return reject(call, rejection.status, httpStatus: rejection.httpStatus)
         }
         if let route { call.begin(route, timeout: head.timeout, isGzip: head.isGzip) }
-    }
-
-    /// Counts the metadata of a call until its stream closes. With HPACK, a few bytes on the wire can expand to many.
-    ///
-    /// - Returns: false if there is no room for it.
-    @inline(__always)
-    private func chargeMetadata(_ call: ServerCall) -> Bool {
-        let bytes = call.metadata.byteCount
-        if metadataBytes + bytes > loop.configuration.maxMetadataBytesPerConnection { return false }
-        if loop.metadataBytes + bytes > loop.configuration.maxMetadataBytesPerLoop,
-            metadataBytes + bytes > loop.configuration.assuredMetadataBytesPerConnection
-        {
-            return false
-        }
-        call.stream.metadataBytes = bytes
-        metadataBytes += bytes
-        loop.metadataBytes += bytes
-        return true
     }
 
     private func reject(_ call: ServerCall, _ status: RPCStatus, httpStatus: Int = 200) {
@@ -150,11 +130,7 @@ extension ServerConnection {
 
     func receivedData(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer) throws(Violation) {
         let found = try call(of: header.stream)
-        // The connection's window opens at once, so that a paused stream does not stop the others.
-        _ = receiveWindow.receive(header.length, size: receiveWindowBytes)
-        if let increment = receiveWindow.consume(header.length, size: receiveWindowBytes) {
-            control.writeWindowUpdate(stream: 0, increment: increment)
-        }
+        backPressure.received(header.length)
         guard let call = found, !call.stream.isReset else {
             if found == nil, header.stream > lastAbandonedStream {
                 // The client knew that the stream was closed. Further frames on it are ignored.
@@ -167,6 +143,7 @@ extension ServerConnection {
         let ends = header.flags.contains(.endStream)
         if !ends { try peerGuard.data(payload.count, now: loop.now) }
         if call.stream.isHalfClosed { return try streamError(call, .streamClosed) }
+        // A throttled client may not know its smaller window yet.
         let size = max(loop.configuration.initialWindowBytes, areSettingsKnown ? 0 : FlowControl.initialWindow)
         guard call.stream.window.receive(header.length, size: size) else {
             return try streamError(call, .flowControlError)
@@ -191,7 +168,7 @@ extension ServerConnection {
     /// A call has consumed bytes of its request, so the peer may send more.
     func consume(_ count: Int, _ call: ServerCall) {
         guard !call.stream.isHalfClosed,
-            let increment = call.stream.window.consume(count, size: loop.configuration.initialWindowBytes)
+            let increment = call.stream.window.consume(count, size: backPressure.streamWindow)
         else { return }
         control.writeWindowUpdate(stream: call.stream.id, increment: increment)
         wantFlush()
@@ -222,12 +199,7 @@ extension ServerConnection {
         guard let reference = streams.remove(stream) else { return }
         loop.statistics.streamsOpen -= 1
         if streams.count == 0 { idleSince = loop.now }
-        reference._withUnsafeGuaranteedRef { call in
-            metadataBytes -= call.stream.metadataBytes
-            loop.metadataBytes -= call.stream.metadataBytes
-            call.client.streams -= 1
-            call.closed()
-        }
+        reference._withUnsafeGuaranteedRef { $0.closed() }
         shared.calls.giveBack(reference)
         if sending.count > 2 * streams.count + Self.toleratedClosedStreams { forgetClosedStreams() }
     }

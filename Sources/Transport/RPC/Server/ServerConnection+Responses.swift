@@ -15,42 +15,6 @@ extension ServerConnection {
     /// While the connection's window is closed, cancelled streams stay in `sending`. This many are tolerated.
     static var toleratedClosedStreams: Int { 64 }
 
-    // MARK: Room for responses
-
-    var isOverBuffered: Bool {
-        let limit = loop.configuration.maxBufferedBytesPerLoop + loop.configuration.overdraftBytes
-        return bufferedBytes > loop.configuration.maxBufferedBytesPerConnection || share.client.bufferedBytes > limit
-            || (loop.bufferedBytes > limit && bufferedBytes > loop.configuration.writeBufferHighWaterBytes)
-    }
-
-    /// Large responses are begun until half of the limit on unread bytes is used. The other half is for responses that
-    /// have already been begun.
-    var hasRoom: Bool {
-        bufferedBytes <= loop.configuration.maxBufferedBytesPerConnection / 2
-            && loop.hasRoom(for: share.client, isIdle: bufferedBytes == 0)
-    }
-
-    func waitForRoom(_ body: @escaping () -> Void) {
-        waitingForRoom.append(body)
-        watchRoom()
-        // Calls that have ended stay in the queue until there is room. A peer can only fill it by cancelling many calls
-        // without reading.
-        if waitingForRoom.count > Self.maxWaitingForRoom {
-            violate(.init(code: .enhanceYourCalm, message: "too_many_unread_calls"))
-            wantFlush()
-        }
-    }
-
-    func notifyOfRoom() {
-        while !waitingForRoom.isEmpty, hasRoom { waitingForRoom.removeFirst()() }
-        if !waitingForRoom.isEmpty { watchRoom() }
-    }
-
-    /// Other connections of the client may make the room.
-    private func watchRoom() {
-        if isTalking { loop.waitForRoom(self, until: { [self] in hasRoom }, then: notifyOfRoom) }
-    }
-
     // MARK: Queues
 
     /// Queues the next frame of a stream. A reset replaces whatever was due.
@@ -150,6 +114,7 @@ extension ServerConnection {
             call.stream.credit -= length
             call.chargeOutput()
             call.progressAt = loop.now
+            lastSentAt = loop.now
             peerGuard.sentHeadersOrData()
             if call.state.sent(isLow: call.output.count < loop.configuration.writeBufferLowWaterBytes) {
                 becameWritable.append(call)

@@ -6,8 +6,8 @@ import NIOCore
 /// once: when the read cycle ends, or else at the end of the loop's iteration. The payload of DATA frames goes straight from
 /// the queue of a call into the outgoing buffer.
 ///
-/// The extensions handle the frames of the connection (`+Control`), requests (`+Requests`), responses (`+Responses`)
-/// and the end (`+Ending`).
+/// The extensions handle the frames of the connection (`+Control`), requests (`+Requests`), responses (`+Responses`),
+/// back-pressure (`+Memory`) and the end (`+Ending`).
 final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConnection {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = Never
@@ -56,15 +56,12 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     /// The highest stream that the server has ended before the client did. Late frames up to it are ignored. The client has
     /// closed all higher streams itself, so DATA or HEADERS on those are errors (RFC 9113, section 5.1).
     var lastAbandonedStream: Int32 = 0
-    var receiveWindow = ReceiveWindow()
+    var backPressure: BackPressure
     /// Whether the peer has acknowledged the server's SETTINGS. Until then it may rely on the defaults.
     var areSettingsKnown = false
+    var unacknowledgedSettings = 0
     /// Whether the peer has sent GOAWAY.
     var isPeerLeaving = false
-    /// Request bytes that no handler has taken.
-    var partialBytes = 0
-    /// The metadata of all open calls.
-    var metadataBytes = 0
     private var isReading = false
     private var readIsPending = false
 
@@ -80,13 +77,8 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     var sendWindow = FlowControl.initialWindow
     /// The peer's SETTINGS_INITIAL_WINDOW_SIZE.
     var peerStreamWindow = FlowControl.initialWindow
-    /// Unsent response bytes.
-    var bufferedBytes = 0
     /// Streams that fell below their low-water mark while output was written.
     var becameWritable: [ServerCall] = []
-    /// See `ServerCall.whenRoom`. Calls that have ended may still wait, so this is above the number of open calls.
-    static let maxWaitingForRoom = 131_072
-    var waitingForRoom = CircularBuffer<() -> Void>()
     private var isFlushing = false
     private var isMarked = false
     private var isFlushScheduled = false
@@ -96,6 +88,8 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
 
     let acceptedAt: NIODeadline
     private(set) var lastReadAt: NIODeadline
+    /// When the last DATA frame was written.
+    var lastSentAt: NIODeadline
     var idleSince: NIODeadline
     private(set) var unwritableSince: NIODeadline?
     /// When the incomplete header block began.
@@ -113,7 +107,9 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         self.share = share
         self.acceptedAt = acceptedAt
         lastReadAt = acceptedAt
+        lastSentAt = acceptedAt
         idleSince = acceptedAt
+        backPressure = BackPressure(loop.configuration)
         peerGuard = ConnectionGuard(loop.configuration, now: acceptedAt)
         reader = FrameReader(maxContinuationFrames: loop.configuration.maxContinuationFrames)
     }
@@ -139,7 +135,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         self.context = context
         isSocketWritable = context.channel.isWritable
         loop.add(self)
-        announceSettings()
+        applyBackPressure()
         if loop.isDraining { beginDrain() }
     }
 
@@ -167,6 +163,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         buffer.withUnsafeReadableBytes { bytes in
             do throws(Violation) { try readFrames(bytes) } catch { violate(error) }
         }
+        if violation == nil, isTalking { applyBackPressure() }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -236,7 +233,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
 
     /// Leaves bulk output to a turn of the client, if the loop has no time for it now.
     private func postponesOutput() -> Bool {
-        guard bufferedBytes > RPCServerConfiguration.largeMessageBytes, !loop.scheduler.mayRun else { return false }
+        guard share.memory.usage.responses > RPCServerConfiguration.largeMessageBytes, !loop.scheduler.mayRun else { return false }
         if isFlushScheduled { return true }
         isFlushScheduled = true
         loop.scheduler.add(to: share.flow) { [self] in
@@ -262,7 +259,6 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
             notifyWritableCalls()
         }
         isFlushing = false
-        notifyOfRoom()
         if violation != nil {
             endForViolation(context)
         } else if streams.count == 0, control.readableBytes == 0, takesNoMoreCalls {

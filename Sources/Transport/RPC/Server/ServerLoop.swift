@@ -1,7 +1,7 @@
 import NIOCore
 import Synchronization
 
-/// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
+/// What everything on one event loop shares: the time, counters, deadlines, memory, and the end of
 /// each iteration, when connections write their output.
 ///
 /// Unchecked: `eventLoop` is the owner. Other threads hold a reference to send work there.
@@ -37,21 +37,10 @@ package final class ServerLoop: @unchecked Sendable {
     package var availability: (() -> Availability)?
     private var drainedOutages: UInt64 = 0
 
-    /// Unsent response bytes, incomplete request bytes and metadata of all connections.
-    var bufferedBytes = 0
-    var partialBytes = 0
-    var metadataBytes = 0
-
-    let unauthenticatedMemory: UnauthenticatedMemory
-    /// The memory of the requests of all clients.
-    let callBytes = Atomic(0)
-    /// The memory of large requests.
-    let bodies: FairSemaphore
+    let memory: LoopMemory
     let clients: ClientTable
     package let accounts = LoadAccounts()
     package private(set) lazy var scheduler = Scheduler(self)
-    var roomWaiters: [ObjectIdentifier: RoomWaiter] = [:]
-    var isRoomCheckScheduled = false
     private let isClosed = Atomic(false)
 
     private var wheel: DeadlineWheel
@@ -68,15 +57,9 @@ package final class ServerLoop: @unchecked Sendable {
     private var connections: [ObjectIdentifier: any SweptConnection] = [:]
     private var scratch: ByteBuffer?
 
-    init(
-        eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration,
-        unauthenticatedMemory: UnauthenticatedMemory = UnauthenticatedMemory()
-    ) {
-        self.unauthenticatedMemory = unauthenticatedMemory
+    init(eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration) {
+        memory = LoopMemory(configuration.memory)
         clients = ClientTable(configuration.weights)
-        bodies = FairSemaphore(
-            sharedLimit: configuration.maxBodyBytesPerLoop / 2, assuredAmount: configuration.maxHTTPBodyBytes,
-            assuredLimit: max(configuration.maxBodyBytesPerLoop / 2, 3 * configuration.maxHTTPBodyBytes))
         self.eventLoop = eventLoop
         self.index = index
         self.configuration = configuration
@@ -92,25 +75,6 @@ package final class ServerLoop: @unchecked Sendable {
     /// Makes room for the counters of methods 0 to `methodCount` − 1.
     func countMethods(_ methodCount: Int) {
         statistics = ServerStatistics(methodCount: methodCount)
-    }
-
-    // MARK: Limits that all connections share
-
-    /// Whether a connection that holds `own` bytes of incomplete requests must release some.
-    func exceedsPartialBytes(own: Int) -> Bool {
-        exceedsShare(own: own, total: partialBytes, limit: configuration.maxPartialBytesPerLoop)
-    }
-
-    /// Whether a connection with `own` open streams must end one.
-    func exceedsStreams(own: Int, of client: Client) -> Bool {
-        exceedsShare(own: own, total: statistics.streamsOpen, limit: configuration.maxStreamsPerLoop)
-            && client.streams > configuration.maxStreamsPerLoop / 8
-    }
-
-    /// A limit of the loop stops only connections that use more than an equal share of it.
-    @inline(__always)
-    private func exceedsShare(own: Int, total: Int, limit: Int) -> Bool {
-        total > limit && own > limit / max(1, connections.count)
     }
 
     // MARK: Output
@@ -217,6 +181,7 @@ package final class ServerLoop: @unchecked Sendable {
         connections[ObjectIdentifier(connection)] = connection
         statistics.connectionsAccepted &+= 1
         statistics.connectionsOpen += 1
+        memory.pool.connections.add(1, ordering: .relaxed)
         guard sweeper == nil else { return }
         let interval = configuration.sweepInterval
         sweptAt = .now()
@@ -230,6 +195,8 @@ package final class ServerLoop: @unchecked Sendable {
     func remove(_ connection: any SweptConnection) {
         guard connections.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
         statistics.connectionsOpen -= 1
+        memory.pool.connections.subtract(1, ordering: .relaxed)
+        memory.report()
         if connections.isEmpty {
             sweeper?.cancel()
             sweeper = nil
@@ -244,6 +211,8 @@ package final class ServerLoop: @unchecked Sendable {
         sweptAt = now
         skippedSweep = wasPaused && !skippedSweep
         if skippedSweep { return }
+        memory.pool.updateLimit()
+        memory.report()
         batch {
             for connection in Array(connections.values) { connection.sweep(now: now) }
         }
@@ -284,6 +253,7 @@ package final class ServerLoop: @unchecked Sendable {
     func closeAll() {
         isClosed.store(true, ordering: .relaxed)
         for connection in Array(connections.values) { connection.closeNow() }
+        memory.close()
         userState = nil
         loginPolicy = nil
         availability = nil

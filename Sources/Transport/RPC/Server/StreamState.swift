@@ -23,8 +23,6 @@ struct StreamState {
     var window = ReceiveWindow()
     /// Whether `window` has room for a burst of messages.
     var isWidened = false
-    /// What the call's metadata adds to `ServerConnection.metadataBytes`.
-    var metadataBytes = 0
     /// Bytes that `content-length` has announced and that have not arrived; nil without that header.
     var missingBytes: Int?
 

@@ -1,0 +1,68 @@
+/// Decides what one connection may take from the ``MemoryPool``. All amounts are bytes.
+///
+/// The rule is that of dynamic thresholds (Choudhury and Hahne, 1998): a client may hold a multiple of what is still free. So
+/// nobody waits while much is free, and something always remains for clients that hold little. A connection counts its own
+/// bytes twice. It therefore stops before its client does, and leaves something for the client's other connections.
+struct MemoryShare {
+    /// The approximate memory of a call and of the objects that serve it.
+    static let callBytes = 1536
+    /// A connection may hold this much of calls, and of responses, whatever the others hold.
+    static let reservedBytesPerConnection = 32 << 10
+    /// A client that holds less of a kind gets more even if the other kinds have left nothing free.
+    static let reservedBytesPerClient = 128 << 10
+    /// More free memory than this allows no longer queues, because they would only add latency.
+    private static let maxUsefulBytes = 512 << 20
+
+    var limit: Int
+    /// The open connections of all clients.
+    var connections = 1
+    /// What all clients hold.
+    var pool = MemoryUsage()
+    /// What the connection's client holds on this event loop.
+    var client = MemoryUsage()
+    var connection = MemoryUsage()
+    /// The weight of the client.
+    var weight = 1.0
+
+    /// Back-pressure takes a round trip. The last quarter of the pool is for what arrives meanwhile.
+    private var headroom: Int { limit / 4 }
+
+    /// It is negative while the headroom is in use.
+    var free: Int { min(limit - headroom - pool.total, Self.maxUsefulBytes) }
+
+    /// What the connection may send before the server has seen any of it.
+    var inFlightBytes: Int { headroom / max(1, connections) }
+
+    /// Whether the connection may go on sending requests without reservations.
+    var allowsCalls: Bool {
+        connection.calls <= Self.reservedBytesPerConnection || client.calls + connection.calls <= free / 2
+    }
+
+    /// Whether the connection may reserve memory for another message, of any size.
+    var allowsBody: Bool {
+        Double(client.bodies + connection.bodies) <= Double(free / 8) * weight
+            || (client.bodies < Self.reservedBytesPerClient && pool.bodies < limit / 2)
+    }
+
+    /// Whether the connection may get another response, of any size.
+    ///
+    /// - Parameter isBehind: whether the stream has unread responses. Such streams stop before the others of their connection.
+    func allowsResponse(isBehind: Bool) -> Bool {
+        client.responses + (isBehind ? 2 : 1) * connection.responses <= free
+            || (client.responses < Self.reservedBytesPerClient && pool.responses < limit - headroom)
+    }
+
+    /// Whether the client may add a subscription. One that does not fit is rejected, because no wait would end. So only
+    /// other subscriptions count here: the other kinds give way by back-pressure.
+    ///
+    /// - Parameter isStream: streams have the higher threshold, so that a client with too many watchers can renew its leases.
+    func allowsSubscription(isStream: Bool) -> Bool {
+        client.subscriptions / (isStream ? 16 : 8) <= limit / 3 * 2 - pool.subscriptions
+            || (client.subscriptions < Self.reservedBytesPerClient && pool.subscriptions < limit - headroom)
+    }
+
+    /// Whether back-pressure has failed: the whole pool is in use, and this connection or its client is a cause.
+    func isExceeded(by kind: MemoryKind) -> Bool {
+        pool.total > limit && (connection[kind] > limit / max(1, connections) || client[kind] > headroom)
+    }
+}
