@@ -25,7 +25,7 @@ import Testing
     @Test(arguments: [64, 100, 256, 512, 2048, 65_536]) func thePartsAddUpToTheBudgetAtMost(mebibytes: Int) {
         let budget = MemoryBudget(bytes: mebibytes << 20)
         let queues = [budget.maxBacklog, budget.retainedEntries, budget.proposals, budget.events, budget.recentRecords]
-        for index in [0, budget.index / 2, budget.index] {
+        for index in [0, budget.index / 2, budget.index, budget.index + budget.index / 16] {
             let pool = budget.pool(indexBytesInUse: index)
             #expect(queues.reduce(index + pool, +) <= budget.bytes && budget.builtResponse < pool)
         }

@@ -27,14 +27,17 @@ import Testing
     /// Sends the beginning of a message.
     private func begin(_ stream: UInt32, length: Int, sent: Int = 0, on server: EmbeddedServer) throws {
         try server.request(stream, EmbeddedServer.unary)
-        try server.send(RawFrame(type: RawFrame.data, stream: stream, payload: [0] + bigEndian(UInt32(length)) + zeros(sent)))
+        try server.send(
+            RawFrame(type: RawFrame.data, stream: stream, payload: [0] + bigEndian(UInt32(length)) + zeros(sent)))
     }
 
     private func cancel(_ stream: UInt32, on server: EmbeddedServer) throws {
         try server.send(RawFrame(type: RawFrame.reset, stream: stream, payload: bigEndian(8)))
     }
 
-    private func streamLines(_ server: EmbeddedServer) throws -> [String] { try server.lines().filter { $0.first != "0" } }
+    private func streamLines(_ server: EmbeddedServer) throws -> [String] {
+        try server.lines().filter { $0.first != "0" }
+    }
 
     // MARK: Requests
 
@@ -70,9 +73,12 @@ import Testing
         #expect(try server.http2().backPressure.isThrottled)
 
         var completed: [UInt32] = []
-        while case let opened = try server.frames().filter({ $0.type == RawFrame.windowUpdate && $0.stream > 0 }), !opened.isEmpty {
+        while case let opened = try server.frames().filter({ $0.type == RawFrame.windowUpdate && $0.stream > 0 }),
+            !opened.isEmpty
+        {
             for stream in opened.map(\.stream) {
-                try server.send(RawFrame(type: RawFrame.data, flags: RawFrame.endStream, stream: stream, payload: zeros(15_000)))
+                try server.send(
+                    RawFrame(type: RawFrame.data, flags: RawFrame.endStream, stream: stream, payload: zeros(15_000)))
                 server.service.calls.popLast()?.respond([])
                 completed.append(stream)
             }
@@ -86,7 +92,9 @@ import Testing
         let server = try connect()
         try server.request(1, EmbeddedServer.stream)
         try server.send(RawFrame(type: RawFrame.data, stream: 1, payload: grpcMessage(zeros(1995))))
-        for number in 1...12 as ClosedRange<UInt32> { try server.request(2 * number + 1, EmbeddedServer.unary, zeros(15_000)) }
+        for number in 1...12 as ClosedRange<UInt32> {
+            try server.request(2 * number + 1, EmbeddedServer.unary, zeros(15_000))
+        }
         #expect(try streamLines(server) == ["settings", "1: window 2000"])
     }
 
@@ -149,7 +157,8 @@ import Testing
 
     enum Stall: CaseIterable { case connection, stream, upload }
 
-    @Test(arguments: Stall.allCases) func whatMakesNoProgressIsEndedOnlyWhenAnotherConnectionWaits(stall: Stall) throws {
+    @Test(arguments: Stall.allCases) func whatMakesNoProgressIsEndedOnlyWhenAnotherConnectionWaits(stall: Stall) throws
+    {
         let stalled = try connect(window: stall == .stream ? 0 : 1 << 20)
         if stall == .upload {
             try begin(1, length: 500_000, on: stalled)
@@ -164,7 +173,11 @@ import Testing
         let healthy = try connect()
         let call = try healthy.call(1)
         #expect(call.hasCapacity(for: 10_000))
-        if stall == .upload { try begin(3, length: large, on: healthy) } else { call.waitForCapacity { call.respond([]) } }
+        if stall == .upload {
+            try begin(3, length: large, on: healthy)
+        } else {
+            call.waitForCapacity { call.respond([]) }
+        }
         try healthy.http2().sweep(now: start + .seconds(100))
         try stalled.http2().sweep(now: start + .seconds(4))
         #expect(try stalled.isOpen && stalled.lines().isEmpty && healthy.lines().isEmpty)

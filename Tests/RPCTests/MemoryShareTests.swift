@@ -31,7 +31,9 @@ extension MemoryShare {
     }
 
     @Test func aStreamThatIsBehindStopsBeforeTheOthersOfItsConnection() {
-        #expect(MemoryShare.empty.filled(with: .responses) { $0.allowsResponse(isBehind: true) }.allowsResponse(isBehind: false))
+        #expect(
+            MemoryShare.empty.filled(with: .responses) { $0.allowsResponse(isBehind: true) }.allowsResponse(
+                isBehind: false))
     }
 
     @Test func aStalledUploadLeavesMemoryForItsSiblings() {

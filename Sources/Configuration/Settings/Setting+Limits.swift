@@ -112,7 +112,7 @@ extension Setting {
             "transport.unread-bytes", \.transport.connection.unreadBytes, in: (1 << 20)...(16 << 30),
             """
             Response bytes that one connection may leave unread. Large reads wait while half of this limit is used. \
-            Beyond the limit, other responses of 4 KiB or more are rejected until the client reads.
+            Beyond the limit, other responses of 4 KiB or more are dropped until the client reads.
             """),
         .size(
             "transport.header-list-size", \.transport.connection.headerListBytes, in: (4 << 10)...(16 << 20),

@@ -15,7 +15,9 @@ package struct MemoryBudget: Equatable, Sendable {
         self.bytes = max(Self.minBytes, bytes > 0 ? bytes : min(machine, Self.cgroupLimit() ?? .max))
     }
 
-    private func part(_ thirtySeconds: Int, atMostMiB ceiling: Int) -> Int { min(bytes / 32 * thirtySeconds, ceiling << 20) }
+    private func part(_ thirtySeconds: Int, atMostMiB ceiling: Int) -> Int {
+        min(bytes / 32 * thirtySeconds, ceiling << 20)
+    }
 
     // MARK: The parts
 
@@ -35,7 +37,11 @@ package struct MemoryBudget: Equatable, Sendable {
     /// The pool of the clients: their calls, requests, responses and watchers.
     ///
     /// It borrows half of what the index does not use. The other half is for the program, the sockets and the page cache.
-    package func pool(indexBytesInUse: Int) -> Int { bytes / 8 + max(0, index - indexBytesInUse) / 2 }
+    package func pool(indexBytesInUse: Int) -> Int {
+        let unused = index - indexBytesInUse
+        // Deleted keys may exceed the index's part until they are compacted.
+        return bytes / 8 + (unused > 0 ? unused / 2 : max(unused, -bytes / 32))
+    }
 
     // MARK: Limits within the parts
 

@@ -16,6 +16,7 @@ import h2raw
 from clusters import ELECTION_SECONDS, accepts, leader_and_followers
 from harness import METHODS, M, Server, eventually, failure, prefix_end, put_op, range_op, refused
 from live_files import lines_in
+from monitoring import scrape
 from plugin_files import AUDITOR, Plugins
 
 pytestmark = pytest.mark.profiles
@@ -245,24 +246,21 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
 
 @pytest.mark.moonraft
 @pytest.mark.single_member("uses a socket without TLS")
-def test_a_place_whose_response_is_rejected_is_given_up(server, client, leases):
-    """Who asks for much and reads nothing is rejected long responses, and has no lock that it was not told of."""
-    client.put(b"unread", bytes(1_400_000))
+def test_a_place_whose_response_is_dropped_is_given_up(server, client, leases):
+    """A client that reads nothing loses long responses. It holds no lock that it was not told of."""
+    revision = client.put(b"unread", bytes(1_400_000)).header.revision
     name = b"n" * 5000
     with h2raw.Connection(server.address, initial_window=0) as silent:
-        # Without the put, these would wait until their client has read earlier ones.
-        read = METHODS["KV.Txn"].request(success=[range_op(b"unread"), put_op(b"unread/too")])
-        for _ in range(60):
-            stream = silent.open("/etcdserverpb.KV/Txn")
-            silent.data(stream, h2raw.message(read.SerializeToString()), end=True)
-        # Calls that are open at the same time have no order.
-        eventually(lambda: [pair.version for pair in client.range(b"unread/too").kvs] == [60], timeout=30)
+        watch = METHODS["Watch.Watch"].request(create_request=dict(key=b"unread", start_revision=revision))
+        for _ in range(64):
+            silent.data(silent.open("/etcdserverpb.Watch/Watch"), h2raw.message(watch.SerializeToString()))
+        eventually(lambda: scrape(server)[1]['moonraft_memory_pool_used_bytes{kind="responses"}'] > 65 << 20, timeout=30)
         stream = silent.open("/v3lockpb.Lock/Lock")
         request = METHODS["Lock.Lock"].request(name=name, lease=leases[0])
         silent.data(stream, h2raw.message(request.SerializeToString()), end=True)
         state = silent.streams[stream]
         assert silent.pump(10, lambda: state["ended"])
-        assert ("grpc-status", "8") in [(n.decode(), v.decode()) for fields in state["headers"] for n, v in fields]
+        assert ("grpc-status", "14") in [(n.decode(), v.decode()) for fields in state["headers"] for n, v in fields]
         eventually(lambda: names(client, name) == [])
     lock(client, name, leases[1], timeout=5)
     client.delete(b"unread", b"unreae")

@@ -146,9 +146,9 @@ def test_a_sort_of_deleted_keys_would_not_fit_either_but_a_watch_gets_their_valu
 
 def test_the_client_whose_watchers_fill_their_memory_is_rejected_and_the_others_are_not(noisy, steady):
     with noisy.watch() as own, steady.watch() as other:
-        for number in range(12):
+        for number in range(18):
             own.create(b"/%d" % number + b"k" * 1_000_000)
-        reasons = [own.next(PATIENCE).cancel_reason for _ in range(12)]
+        reasons = [own.next(PATIENCE).cancel_reason for _ in range(18)]
         assert reasons[0] == "" and "limits.memory" in reasons[-1]
         other.open(b"/steady")
 
@@ -212,7 +212,6 @@ def large_puts_at_once(member, client, count):
 
 
 def test_large_puts_beyond_the_memory_budget_wait_and_a_small_one_passes_them(member, noisy, steady):
-    # A put that waits holds its first window of 64 KiB. With this budget, a client may hold 42 of them.
     puts = large_puts_at_once(member, noisy, 40)
     puts[0].result()
     passed = steady.put(b"/steady").header.revision
@@ -221,13 +220,14 @@ def test_large_puts_beyond_the_memory_budget_wait_and_a_small_one_passes_them(me
     assert count_of(member, "moonraft_client_delays_total", client="user:noisy", **{"class": "large"}) > 0
 
 
-def test_the_client_that_fills_the_memory_is_rejected_and_the_others_are_served(member, noisy, steady):
+def test_the_client_that_sends_more_than_the_budget_is_slowed_and_the_others_are_served(member, noisy, steady):
     lease = noisy.grant(60).ID
     puts = large_puts_at_once(member, noisy, 200)
-    eventually(lambda: any(put.done() and put.exception() for put in puts), PATIENCE)
+    puts[0].result()
     steady.put(b"/steady", MEGABYTE)
     noisy.revoke(lease)
-    assert {put.exception() and put.exception().details() for put in puts} == {None, "etcdserver: too many requests"}
+    assert not all(put.done() for put in puts)
+    assert {put.exception() for put in puts} == {None}
     assert count_of(member, "moonraft_client_rejections_total", client="user:steady", resource="memory") == 0
     noisy.put(b"/noisy", MEGABYTE)
 
@@ -278,8 +278,11 @@ def test_long_keys_leave_a_quarter_of_the_index_until_others_are_compacted(tmp_p
         member.stop()
 
 
-def test_the_budget_is_a_metric(member):
+def test_the_budget_and_the_pool_are_metrics(member):
     assert scrape(member)[1]["moonraft_memory_budget_bytes"] == 64 << 20
+    assert 8 << 20 < scrape(member)[1]["moonraft_memory_pool_bytes"] <= 24 << 20
+    # The clients of the other tests have left.
+    eventually(lambda: count_of(member, "moonraft_memory_pool_used_bytes") < 100_000)
 
 
 @pytest.mark.parametrize("element", ["alice", "alice=0", "=2", "alice=heavy"])

@@ -135,6 +135,16 @@ def test_5000_gets_whose_streams_all_open_before_their_requests(server, own):
     assert statuses == {("0", None): 5000}
 
 
+def test_writes_with_large_responses_wait_for_their_client_and_none_is_applied_and_rejected(server, client, prefix, own):
+    client.put(prefix, os.urandom(MiB))
+    silent = own(h2raw.Connection(server.address, initial_window=0))
+    request = dict(key=prefix, ignore_value=True, prev_kv=True)
+    for _ in range(100):
+        silent.data(silent.open("/etcdserverpb.KV/Put"), h2raw.message(M.PutRequest(**request).SerializeToString()), end=True)
+    assert {len(response.prev_kv.value) for response in at_once(server, client, "KV.Put", [request] * 100)} == {MiB}
+    assert 101 < client.range(prefix, keys_only=True).kvs[0].version < 140
+
+
 def test_100_equal_lists_at_once(server, client, prefix):
     """Vitess 18323."""
     fill(client, prefix, 750, os.urandom(500))

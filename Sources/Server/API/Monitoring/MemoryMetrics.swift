@@ -6,7 +6,8 @@ import MoonraftRPC
 enum MemoryMetrics {
     static func write(_ budget: MemoryBudget, _ pool: MemoryPool, to out: inout Exposition) {
         out.single(
-            "moonraft_memory_budget_bytes", .gauge, "The memory from which the member sizes its queues (limits.memory).",
+            "moonraft_memory_budget_bytes", .gauge,
+            "The memory from which the member sizes its queues (limits.memory).",
             Double(budget.bytes))
         out.single("moonraft_memory_pool_bytes", .gauge, "The memory that all clients share.", Double(pool.limit))
         let used = "moonraft_memory_pool_used_bytes"

@@ -141,7 +141,8 @@ final class WatchHub {
         move(watcher, to: .detached)
         if let range = group(of: watcher) {
             if watcher.variant.withPrevious { previousCount -= 1 }
-            watcher.stream.memory?.add(-(Self.watcherBytes + range.key.count + range.rangeEnd.count), as: .subscriptions)
+            watcher.stream.memory?.add(
+                -(Self.watcherBytes + range.key.count + range.rangeEnd.count), as: .subscriptions)
         }
         if let token = watcher.token.take() { all.remove(token) }
         if watcherCount == 0 { deactivate() }

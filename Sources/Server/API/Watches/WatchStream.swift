@@ -217,7 +217,8 @@ final class WatchStream: CallHandler, WatcherStream {
     // MARK: Calls from the hub
 
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
-        guard !isInsideResponse, call.isWritable, call.hasCapacity(for: payload.shared.count) || clientTakesData() else { return false }
+        guard !isInsideResponse, call.isWritable, call.hasCapacity(for: payload.shared.count) || clientTakesData()
+        else { return false }
         watcher.wasNotifiedSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
             sendFragments(watcher, &head, payload)

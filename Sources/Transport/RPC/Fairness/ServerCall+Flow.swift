@@ -64,7 +64,9 @@ extension ServerCall {
     /// Stops the delivery of a stream's messages until its flow has its turn.
     func yieldInput() {
         pauseReceiving()
-        if !stream.isWidened, connection?.backPressure.isThrottled == false, !stream.isHalfClosed, loop.configuration.initialWindowBytes < Self.burstBytes {
+        if !stream.isWidened, connection?.backPressure.isThrottled == false, !stream.isHalfClosed,
+            loop.configuration.initialWindowBytes < Self.burstBytes
+        {
             stream.isWidened = true
             connection?.openWindow(of: self, by: Self.burstBytes)
         }

@@ -230,7 +230,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     /// handlers, so NIO's pipeline handler keeps holding whatever followed the request, and they never write again.
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
         guard case .responding = phase, let context else { return nil }
-        let webSocket = WebSocket(share.memory, reserve: unauthenticatedCall.take().map { call in { call.reserve($0) } })
+        let webSocket = WebSocket(
+            share.memory, reserve: unauthenticatedCall.take().map { call in { call.reserve($0) } })
         do { try webSocket.install(after: input, in: context.pipeline) } catch { return nil }
         releaseMemory()
         responder = nil

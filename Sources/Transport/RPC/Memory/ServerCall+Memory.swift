@@ -144,5 +144,6 @@ extension RPCStatus {
         .resourceExhausted, "moonraft: the client's streams need too much memory (limits.memory)")
     /// Clients take this code for an unknown outcome. They repeat a read, but not a write.
     static let responseDropped = RPCStatus(
-        .unavailable, "moonraft: the request was served, but its connection has too many unread responses", reason: .interrupted)
+        .unavailable, "moonraft: the request was served, but its connection has too many unread responses",
+        reason: .interrupted)
 }

@@ -25,7 +25,8 @@ extension ServerCall: FlushedConnection {
         if let share { call.client = share.client }
         call.arrivedAt = loop.now
         call.memory.reset(to: share?.memory ?? MemoryAccount(loop, client: call.client))
-        let error = share.map(call.join) == false ? .unauthenticatedLimit : call.chargeHead(isStream: entry.unary == nil)
+        let error =
+            share.map(call.join) == false ? .unauthenticatedLimit : call.chargeHead(isStream: entry.unary == nil)
         call.begin(entry, timeout: timeout, isGzip: false)
         if let error { call.finish(error) }
         return call

@@ -78,7 +78,9 @@ extension ServerConnection {
                 call.status = RPCStatus(.unavailable, "response not read")
                 // etcd's Go client resumes its watches after this code. After CANCEL it would end them.
                 call.reset(.internalError)
-            } else if call.awaitsRequest, call.memoryWaiter == nil, call.progressAt + limits.requestReceiveTimeout <= now {
+            } else if call.awaitsRequest, call.memoryWaiter == nil,
+                call.progressAt + limits.requestReceiveTimeout <= now
+            {
                 call.finish(RPCStatus(.deadlineExceeded, "grpc: request message not received"))
             }
         }

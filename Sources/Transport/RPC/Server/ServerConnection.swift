@@ -233,7 +233,9 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
 
     /// Leaves bulk output to a turn of the client, if the loop has no time for it now.
     private func postponesOutput() -> Bool {
-        guard share.memory.usage.responses > RPCServerConfiguration.largeMessageBytes, !loop.scheduler.mayRun else { return false }
+        guard share.memory.usage.responses > RPCServerConfiguration.largeMessageBytes, !loop.scheduler.mayRun else {
+            return false
+        }
         if isFlushScheduled { return true }
         isFlushScheduled = true
         loop.scheduler.add(to: share.flow) { [self] in
