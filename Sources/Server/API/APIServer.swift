@@ -8,6 +8,7 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginHost
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftThreads
 import NIOConcurrencyHelpers
 import NIOCore

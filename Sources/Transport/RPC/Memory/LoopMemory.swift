@@ -1,5 +1,14 @@
 import NIOCore
 
+/// The calls of one connection that wait for memory.
+protocol MemoryWaiters: AnyObject {
+    /// Only ``LoopMemory`` sets it.
+    var isEnqueued: Bool { get set }
+    var hasWaiters: Bool { get }
+    /// Returns false if no waiter can continue.
+    func resumeNextWaiter() -> Bool
+}
+
 /// The access of one event loop to the ``MemoryPool``, and its connections that wait for memory. Only that loop may use it.
 final class LoopMemory {
     /// The loop reports changes in steps of this size, so that small calls write to no memory that threads share.
@@ -8,13 +17,17 @@ final class LoopMemory {
     static let pollInterval = TimeAmount.milliseconds(20)
 
     let pool: MemoryPool
+    private let eventLoop: any EventLoop
     private var unreported = MemoryUsage()
     /// Each account is here at most once. The one that was served last is at the end.
-    private var waiting: [MemoryAccount] = []
+    private var waiting: [any MemoryWaiters] = []
     private var isCheckScheduled = false
     private var isPolling = false
 
-    init(_ pool: MemoryPool) { self.pool = pool }
+    init(_ pool: MemoryPool, on eventLoop: any EventLoop) {
+        self.pool = pool
+        self.eventLoop = eventLoop
+    }
 
     /// What all clients hold. It is exact for those of this loop.
     @inline(__always)
@@ -37,7 +50,7 @@ final class LoopMemory {
     func report() { pool.add(exchange(&unreported, with: MemoryUsage())) }
 
     /// Serves the waiters of an account until it has none.
-    func enqueue(_ account: MemoryAccount) {
+    func enqueue(_ account: any MemoryWaiters) {
         if exchange(&account.isEnqueued, with: true) { return }
         waiting.append(account)
         pollLater()
@@ -47,20 +60,20 @@ final class LoopMemory {
     func close() { waiting = [] }
 
     private func checkSoon() {
-        guard !isCheckScheduled, let loop = waiting.first?.loop else { return }
+        guard !isCheckScheduled else { return }
         isCheckScheduled = true
-        loop.eventLoop.assumeIsolated().execute { [self] in
+        eventLoop.assumeIsolated().execute { [self] in
             isCheckScheduled = false
-            loop.batch(resumeWaiters)
+            resumeWaiters()
         }
     }
 
     private func pollLater() {
-        guard !isPolling, let loop = waiting.first?.loop else { return }
+        guard !isPolling, !waiting.isEmpty else { return }
         isPolling = true
-        loop.eventLoop.assumeIsolated().scheduleTask(in: Self.pollInterval) { [self] in
+        eventLoop.assumeIsolated().scheduleTask(in: Self.pollInterval) { [self] in
             isPolling = false
-            loop.batch(resumeWaiters)
+            resumeWaiters()
             pollLater()
         }
     }

@@ -5,7 +5,7 @@ import NIOCore
 /// of its calls, so a client gains nothing if it cancels them.
 ///
 /// Unchecked: the event loop is the owner. Other threads may only call ``release(_:)``.
-package final class MemoryAccount: @unchecked Sendable {
+package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
     /// What a call can wait for. Each has its own queue, and earlier cases are served first.
     enum Demand: Int, CaseIterable {
         /// The next message of a stream whose client has read all earlier ones.
@@ -42,7 +42,6 @@ package final class MemoryAccount: @unchecked Sendable {
 
     let loop: ServerLoop
     private(set) var usage = MemoryUsage()
-    /// Whether ``LoopMemory`` knows that this account has waiters.
     var isEnqueued = false
     /// By ``Demand``. Most connections never wait, and have none.
     private var queues: [Queue] = []
@@ -67,6 +66,7 @@ package final class MemoryAccount: @unchecked Sendable {
     /// - Parameter bytes: negative to release them.
     @inline(__always)
     package func add(_ bytes: Int, as kind: MemoryKind) {
+        loop.assertOwner()
         usage[kind] += bytes
         assert(usage[kind] >= 0, "\(client.name) holds \(usage[kind]) bytes of \(kind)")
         client.memory[kind] += bytes
@@ -145,11 +145,11 @@ package final class MemoryAccount: @unchecked Sendable {
         return resume
     }
 
-    /// Returns false if no waiter can continue.
     func resumeNextWaiter() -> Bool {
         for demand in Demand.allCases where isWaiting(for: demand) && hasCapacity(for: demand) {
             while let waiter = queues[demand.rawValue].waiters.popFirst() {
                 guard let resume = remove(waiter) else { continue }
+                loop.now = .now()
                 queues[demand.rawValue].movedAt = loop.now
                 let flow = Flow(client: client, requestClass: .normal, isLarge: demand == .largeBody)
                 loop.noteDelay(of: flow, for: .memory, since: waiter.since)

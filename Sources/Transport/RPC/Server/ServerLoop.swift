@@ -58,7 +58,7 @@ package final class ServerLoop: @unchecked Sendable {
     private var scratch: ByteBuffer?
 
     init(eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration) {
-        memory = LoopMemory(configuration.memory)
+        memory = LoopMemory(configuration.memory, on: eventLoop)
         clients = ClientTable(configuration.weights)
         self.eventLoop = eventLoop
         self.index = index
