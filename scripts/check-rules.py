@@ -34,9 +34,9 @@ LARGE_TYPES = {
 HAND_WRITTEN_PROTOBUF = {
     "every request or response of its kind passes here": """
         Core/KVCodec/ Core/MVCC/ ApplyKV ApplyTxn ApplyLease TxnReader RequestCheck Caller Command Command+Builders Decoding
-        TxnPlan NumberFields Lease StoredState Additions/ Requirements/ API/Messages/ API/Watches/ API/Reads/ RequestOps
+        TxnPlan NumberFields Lease StoredState WriteSets/ Preconditions/ API/Messages/ API/Watches/ API/Reads/ RequestOps
         RequestOps+Transactions AuditTrail+Effects KeepAliveStream LeaseService ProcedureService PolicyStoreView
-        RequirementFunctions RequestClassifier""",
+        PreconditionFunctions RequestClassifier""",
     "every record of a database passes here, without a copy": """
         ImportStep ImportTarget SourceChanges RangeStreamCall SnapshotWorker""",
     "it must decode the client's bytes exactly as a real write does": "DryRunCall",

@@ -53,9 +53,9 @@ import Testing
         return Flow(client: client, requestClass: .normal)
     }
 
-    @Test func aUserOnSeveralLoopsHasOneAssuredAmount() {
+    @Test func aUserOnSeveralLoopsHasOneReservedAmount() {
         #expect(window.acquire(1 << 20, for: flow("large"), now: now) != nil)
-        #expect(window.acquire(SharedWindow.assuredBytes, for: flow("noisy"), now: now) != nil)
+        #expect(window.acquire(SharedWindow.reservedBytes, for: flow("noisy"), now: now) != nil)
         #expect(window.acquire(1, for: flow("noisy"), now: now) == nil)
         #expect(window.acquire(1, for: flow("steady"), now: now) != nil)
     }

@@ -23,7 +23,7 @@ import Testing
             .failedPrecondition: [
                 .leaseExists, .memberExists, .peerURLExists, .notLearner, .rootUserMissing, .rootRoleMissing,
                 .userExists, .userNotFound, .roleExists, .roleNotFound, .roleNotGranted, .permissionNotGranted,
-                .authNotEnabled, .requirementNotMet, .notImporting, .notEmpty, .importGap, .importTakenOver,
+                .authNotEnabled, .preconditionNotMet, .notImporting, .notEmpty, .importGap, .importTakenOver,
                 .importOver, .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay, .leaseIsShared,
             ],
             .aborted: [.conflict, .timerStepTaken],

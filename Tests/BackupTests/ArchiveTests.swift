@@ -9,7 +9,7 @@ import Testing
 /// What the names in an archive say, and who continues it. In these tests, time and revision are equal to the index.
 struct ArchiveTests {
     private func base(_ index: LogIndex) -> BackupName {
-        var name = BackupName(cluster: 7, time: Int64(index), revision: Int64(index), history: 1, writer: 1)
+        var name = BackupName(cluster: 7, time: Int64(index), revision: Int64(index), timelineID: 1, writer: 1)
         name.index = index
         name.revisionTime = Int64(index)
         return name
@@ -19,12 +19,12 @@ struct ArchiveTests {
 
     private func changes(_ indexes: ClosedRange<LogIndex>) -> ChangesName {
         ChangesName(
-            cluster: 7, time: Int64(indexes.upperBound), revision: Int64(indexes.upperBound), history: 1, writer: 1,
+            cluster: 7, time: Int64(indexes.upperBound), revision: Int64(indexes.upperBound), timelineID: 1, writer: 1,
             indexes: indexes, checksum: ChangesName.checksum(of: entry(indexes.upperBound)), isEncrypted: true)
     }
 
     private func timeline(bases: [LogIndex], _ ranges: ClosedRange<LogIndex>...) -> Timeline {
-        Timeline(history: 1, bases: bases.map(base), changes: ranges.map(changes))
+        Timeline(id: 1, bases: bases.map(base), changes: ranges.map(changes))
     }
 
     private func view(_ member: MemberID, archived: [MemberID: LogIndex] = [:]) -> BackupView {
@@ -65,15 +65,15 @@ struct ArchiveTests {
         #expect(plan.dispensable(at: 500) == names.dropLast())
     }
 
-    @Test func aRunningClusterDoesNotFollowTheHistoryThatItsCopyHasBegun() {
+    @Test func aRunningClusterDoesNotFollowTheTimelineThatItsCopyHasBegun() {
         var copy = base(9)
-        copy.history = 3
-        func history(known: Set<UInt32>) -> UInt32 {
+        copy.timelineID = 3
+        func timelineID(known: Set<UInt32>) -> UInt32 {
             let files = [base(5).text, copy.text]
-            return BackupPlan(files, cluster: 7, view: view(1), known: known, options: BackupOptions()).timeline.history
+            return BackupPlan(files, cluster: 7, view: view(1), known: known, options: BackupOptions()).timeline.id
         }
-        #expect(history(known: [1]) == 1)
-        #expect(history(known: []) == 3, "after a start, a deleted history between them revives none")
+        #expect(timelineID(known: [1]) == 1)
+        #expect(timelineID(known: []) == 3, "after a start, a deleted history between them revives none")
     }
 
     @Test func aLogThatHasGoneBackOrWasForcedLeavesItsTimeline() {
@@ -103,7 +103,7 @@ struct ArchiveTests {
         }
         var uploadedUnchecked = changes(20...30)
         uploadedUnchecked.time = 130
-        let mountedLate = Timeline(history: 1, bases: [base(10)], changes: [uploadedUnchecked])
+        let mountedLate = Timeline(id: 1, bases: [base(10)], changes: [uploadedUnchecked])
         #expect(isLeft(mountedLate) { $0 < 10 ? $0 : $0 + 100 })
     }
 

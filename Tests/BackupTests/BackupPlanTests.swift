@@ -9,15 +9,16 @@ import Testing
 struct BackupPlanTests {
     private let hour: Int64 = 3600
     private let now: Int64 = 1_800_000_000
-    /// The data directory of member 1, which also began the history.
+    /// The data directory of member 1, which also began the timeline.
     private let own: UInt32 = 0xA1
 
     /// A backup of this age. Its revision fits: one is written each second.
     private func name(
-        _ age: Int64, revision: Int64? = nil, cluster: UInt64 = 7, history: UInt32 = 0xA1, writer: UInt32 = 0xA1
+        _ age: Int64, revision: Int64? = nil, cluster: UInt64 = 7, timelineID: UInt32 = 0xA1, writer: UInt32 = 0xA1
     ) -> BackupName {
         BackupName(
-            cluster: cluster, time: now - age, revision: revision ?? 1_000_000 - age, history: history, writer: writer)
+            cluster: cluster, time: now - age, revision: revision ?? 1_000_000 - age, timelineID: timelineID,
+            writer: writer)
     }
 
     /// What member `member` of three knows, if each has the data directory 0xA0 + its id.
@@ -76,7 +77,7 @@ struct BackupPlanTests {
 
     @Test func theNextMemberTakesOverWhenNoBackupAppears() {
         func left(_ member: MemberID, overdue: Int64, since: Int64 = 0) -> Int64? {
-            let reported = BackupAnnouncement(time: now - hour - overdue, history: own)
+            let reported = BackupAnnouncement(time: now - hour - overdue, timelineID: own)
             return plan([], view(member, reported: [reported])).secondsLeft(at: now, since: since)
         }
         #expect(left(1, overdue: 0) == 0)
@@ -97,7 +98,7 @@ struct BackupPlanTests {
     }
 
     @Test func aBackupInAnotherMembersDirectoryCounts() {
-        let reported = view(reported: [BackupAnnouncement(time: now - 600, history: own)])
+        let reported = view(reported: [BackupAnnouncement(time: now - 600, timelineID: own)])
         #expect(plan([name(9000)], reported).secondsLeft(at: now, since: 0) == hour - 600)
         #expect(plan([name(9000)], everyMember: true, reported).secondsLeft(at: now, since: 0) == 0)
     }
@@ -112,7 +113,7 @@ struct BackupPlanTests {
         let shared = SharedBackups()
         shared.received(["\(now + 100 * hour) a1"], from: 2, at: now)
         shared.received(["\(now + 100 * hour) a1"], from: 2, at: now + 50)
-        #expect(shared.news == [BackupAnnouncement(time: now, history: own)])
+        #expect(shared.news == [BackupAnnouncement(time: now, timelineID: own)])
         shared.received(["nonsense"], from: 2, at: now)
         #expect(shared.news.isEmpty)
     }
@@ -127,13 +128,13 @@ struct BackupPlanTests {
 
     @Test func backupsOfAClusterThatLostItsDataStay() {
         // All data directories are new, so none of these files was written from one of them.
-        let old = (1...5).map { name($0 * hour, history: 0xEE, writer: 0xEE) }
+        let old = (1...5).map { name($0 * hour, timelineID: 0xEE, writer: 0xEE) }
         let made = (0...4).map { name($0, revision: 2_000_000 - $0) }
         let plan = plan(old + made)
         #expect(plan.surplus(after: made[0]) == [made[4], made[3]])
         #expect(Set(plan.foreignBackups) == Set(old))
         // They also do not count as the newest backup of the new data.
-        #expect(self.plan([name(60, history: 0xEE, writer: 0xEE)]).secondsLeft(at: now, since: now) == 0)
+        #expect(self.plan([name(60, timelineID: 0xEE, writer: 0xEE)]).secondsLeft(at: now, since: now) == 0)
     }
 
     @Test func aLowerRevisionNeverPushesOutAHigherOne() {
@@ -142,19 +143,19 @@ struct BackupPlanTests {
         #expect(plan(higher + made).surplus(after: made[0]) == [made[3]])
     }
 
-    @Test func theBackupsOfAHistoryThatHasEndedStay() {
+    @Test func theBackupsOfATimelineThatHasEndedStay() {
         // All members run on older copies of their disks, so their data directories are known.
-        let old = (1...5).map { name($0 * hour, revision: 500 - $0, history: 0x70) }
-        #expect(plan(old).name(cluster: 7, at: now, revision: 499).history == 0x70)
+        let old = (1...5).map { name($0 * hour, revision: 500 - $0, timelineID: 0x70) }
+        #expect(plan(old).name(cluster: 7, at: now, revision: 499).timelineID == 0x70)
         let ended = plan(old, known: [0x70, 0x71])
-        #expect(ended.name(cluster: 7, at: now, revision: 498).history == 0x71)
+        #expect(ended.name(cluster: 7, at: now, revision: 498).timelineID == 0x71)
         #expect(Set(ended.foreignBackups) == Set(old) && ended.dispensable(at: now).isEmpty)
 
         // The old files also stay when the new data has passed their revisions, and after a restart.
-        let made = (0...3).map { name($0, revision: 900 - $0, history: 0x71) }
-        let after = plan(old + made, view(reported: [BackupAnnouncement(time: now, history: 0x70)]))
+        let made = (0...3).map { name($0, revision: 900 - $0, timelineID: 0x71) }
+        let after = plan(old + made, view(reported: [BackupAnnouncement(time: now, timelineID: 0x70)]))
         #expect(after.surplus(after: made[0]) == [made[3]])
-        #expect(after.name(cluster: 7, at: now, revision: 901).history == 0x71)
+        #expect(after.name(cluster: 7, at: now, revision: 901).timelineID == 0x71)
         #expect(Set(after.foreignBackups) == Set(old))
     }
 
@@ -167,15 +168,15 @@ struct BackupPlanTests {
     }
 
     @Test func backupsOfARemovedMemberAreStillRotated() {
-        // Member 9 has left. Member 1 went on with its history, which proves that the data is the same.
-        let left = (2...4).map { name($0, history: 0xB9, writer: 0xB9) }
-        let made = name(0, history: 0xB9)
+        // Member 9 has left. Member 1 went on with its timeline, which proves that the data is the same.
+        let left = (2...4).map { name($0, timelineID: 0xB9, writer: 0xB9) }
+        let made = name(0, timelineID: 0xB9)
         #expect(plan(left + [made]).surplus(after: made) == [left[2]])
-        // Before that, this member remembers the history, or hears of it.
-        let reported = view(reported: [BackupAnnouncement(time: now, history: 0xB9)])
+        // Before that, this member remembers the timeline, or hears of it.
+        let reported = view(reported: [BackupAnnouncement(time: now, timelineID: 0xB9)])
         for plan in [plan(left, known: [0xB9]), plan(left, reported)] {
             #expect(plan.foreignBackups.isEmpty)
-            #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).history == 0xB9)
+            #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).timelineID == 0xB9)
         }
     }
 

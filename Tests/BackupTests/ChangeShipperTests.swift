@@ -4,7 +4,7 @@ import Testing
 @testable import MoonraftBackup
 @testable import MoonraftCryptography
 
-/// How `ChangeShipper` and `BaseBackups` keep the archive of one history in order.
+/// How `ChangeShipper` and `BaseBackups` keep the archive of one timeline in order.
 struct ChangeShipperTests {
     private let stopWarning = "the last changes may not be archived"
 

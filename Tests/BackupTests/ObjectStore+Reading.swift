@@ -6,9 +6,9 @@ import MoonraftWire
 
 /// What the commands of `moonraft backup` find in an archive.
 extension ObjectStore {
-    func reader(history: UInt32? = nil, identities: [AgeIdentity] = []) -> ArchiveReader {
+    func reader(timelineID: UInt32? = nil, identities: [AgeIdentity] = []) -> ArchiveReader {
         var options = ArchiveReader.Options { fatalError($0) }
-        options.history = history
+        options.timelineID = timelineID
         options.identities = identities
         options.node.backend.mapBytes = 64 << 20
         return ArchiveReader(self, options)
@@ -20,14 +20,15 @@ extension ObjectStore {
     }
 
     /// The one that was written last is at the end.
-    func histories() throws -> [UInt32] { try reader().timelines().map(\.history) }
+    func timelineIDs() throws -> [UInt32] { try reader().timelines().map(\.id) }
 
     /// The keys and values of a restored point.
     func keys(
-        at point: RestorePoint = .newest, history: UInt32? = nil, identities: [AgeIdentity] = [], forUndo: Bool = false
+        at point: RestorePoint = .newest, timelineID: UInt32? = nil, identities: [AgeIdentity] = [],
+        forUndo: Bool = false
     ) throws -> [String: String] {
         var bytes: [UInt8] = []
-        try reader(history: history, identities: identities).restore(to: point, onlyKeys: forUndo) { state in
+        try reader(timelineID: timelineID, identities: identities).restore(to: point, onlyKeys: forUndo) { state in
             try state.keys(withPrefix: []) { bytes += $0 }
         }
         let pairs = try bytes.withUnsafeBytes(Etcdserverpb_RangeResponse.init(decoding:)).kvs.map {

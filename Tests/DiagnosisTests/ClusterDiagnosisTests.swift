@@ -89,7 +89,7 @@ import Testing
         #expect(Moonraftpb_DiagnoseResponse(reports: all).findings.isEmpty)
     }
 
-    @Test func anEventThatAllMembersSeeIsOneMark() {
+    @Test func anEventThatAllMembersSeeIsOneAnnotation() {
         var all = reports()
         for (index, time) in [Int64(100), 101, 500].enumerated() {
             all[index].observations.marks = [.with { $0.time = time }]

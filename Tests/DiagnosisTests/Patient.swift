@@ -7,7 +7,7 @@ import MoonraftMetrics
 
 /// A member whose metrics and load a test makes up.
 struct Patient {
-    private(set) var record = MemberRecord(marks: MarkLog(startedAt: 0))
+    private(set) var record = MemberRecord(annotations: AnnotationLog(startedAt: 0))
     var gauges = ["etcd_server_has_leader": 1.0]
     var isAudited = false
     var sample = MemberSample()

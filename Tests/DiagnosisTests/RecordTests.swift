@@ -9,33 +9,33 @@ import Testing
     private static let used = "etcd_mvcc_db_total_size_in_use_in_bytes"
 
     @Test func sixHoursAreKeptAndAResponseHasAtMost360Points() {
-        var history = FigureHistory()
+        var timeSeries = StatisticsTimeSeries()
         for time in stride(from: Int64(0), through: 8 * 3600, by: 10) {
-            history.add(.with { $0.time = time })
+            timeSeries.add(.with { $0.time = time })
         }
-        let (points, step) = history.points(last: 24 * 3600, until: 8 * 3600)
+        let (points, step) = timeSeries.points(last: 24 * 3600, until: 8 * 3600)
         #expect(points.count == 360 && step == 60)
         #expect(points.first?.time == 7260)
     }
 
     @Test func mergedPointsKeepThePeakOfTheLatency() {
-        var history = FigureHistory()
+        var timeSeries = StatisticsTimeSeries()
         for time in stride(from: Int64(10), through: 60, by: 10) {
-            history.add(
+            timeSeries.add(
                 .with {
                     $0.time = time
                     $0.requestsPerSecond = Float(time)
                     if time == 20 { $0.latencySeconds = 2 }
                 })
         }
-        let points = history.points(last: 6 * 3600, until: 60).points
+        let points = timeSeries.points(last: 6 * 3600, until: 60).points
         #expect(points.map(\.latencySeconds) == [2] && points.map(\.requestsPerSecond) == [35])
     }
 
     @Test func aClockThatIsSetBackLeavesTheHistoryInOrder() {
-        var history = FigureHistory()
-        for time: Int64 in [100, 110, 120, 105, 110] { history.add(.with { $0.time = time }) }
-        #expect(history.points(last: 900, until: 120).points.map(\.time) == [100, 110])
+        var timeSeries = StatisticsTimeSeries()
+        for time: Int64 in [100, 110, 120, 105, 110] { timeSeries.add(.with { $0.time = time }) }
+        #expect(timeSeries.points(last: 900, until: 120).points.map(\.time) == [100, 110])
     }
 
     @Test func aQuantileIsInterpolatedWithinItsBucket() {

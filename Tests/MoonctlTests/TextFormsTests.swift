@@ -76,7 +76,7 @@ struct TextFormsTests {
         object.unlessEmpty("empty", "")
         object.set("list", .array([.null, .bool(true), .integer(-1), .unsigned(.max), .bytes(.init([1, 2]))]))
         #expect(
-            JSONValue.object(object).text
+            JSONOutput.object(object).text
                 == #"{"a\"b":"\u003c\u0026\u003e\u2028\u0001\n\tü","list":[null,true,-1,18446744073709551615,"AQI="]}"#)
     }
 

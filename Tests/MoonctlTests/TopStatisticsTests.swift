@@ -10,19 +10,19 @@ import Testing
     private let start = ContinuousClock.now
 
     /// Two looks, two seconds apart. At the first one, all counters were zero.
-    private func history(_ id: Int, _ status: String, _ metrics: String = "") throws -> MemberHistory {
+    private func timeSeries(_ id: Int, _ status: String, _ metrics: String = "") throws -> MemberTimeSeries {
         let members = try (1...3).map {
             try Etcdserverpb_Member(textFormatString: "ID: \($0) name: 'm\($0)' isLearner: \($0 == 3)")
         }
         let status = try Etcdserverpb_StatusResponse(
             textFormatString: "header { cluster_id: 26 member_id: \(id) revision: \(10 * id) } " + status)
-        var history = MemberHistory()
+        var timeSeries = MemberTimeSeries()
         for (seconds, text) in [(0, ""), (2, metrics)] {
             let page = MetricsPage(Array(text.utf8), names: MemberSample.series)
-            history.add(
+            timeSeries.add(
                 .success(MemberSample(at: start + .seconds(seconds), status: status, members: members, metrics: page)))
         }
-        return history
+        return timeSeries
     }
 
     private func histogram(_ name: String, _ labels: String, count: Int, seconds: Double) -> String {
@@ -60,8 +60,8 @@ import Testing
                 process_resident_memory_bytes 4000
                 """
         return ClusterOverview([
-            "a": try history(1, "leader: 1 raftTerm: 3 raftIndex: 50", leader),
-            "b": try history(
+            "a": try timeSeries(1, "leader: 1 raftTerm: 3 raftIndex: 50", leader),
+            "b": try timeSeries(
                 2, "leader: 1 raftTerm: 3 version: 'v' dbSize: 9000 dbSizeInUse: \(inUse) errors: 'full'", follower),
         ])
     }
@@ -98,9 +98,9 @@ import Testing
 
     @Test func withoutMetricsTheLagIsTheDistanceToTheLeaderOfTheNewestTerm() throws {
         let overview = ClusterOverview([
-            "a": try history(1, "leader: 1 raftTerm: 2 raftIndex: 90"),
-            "b": try history(2, "leader: 2 raftTerm: 3 raftIndex: 50"),
-            "c": try history(3, "leader: 2 raftTerm: 3 raftIndex: 45"),
+            "a": try timeSeries(1, "leader: 1 raftTerm: 2 raftIndex: 90"),
+            "b": try timeSeries(2, "leader: 2 raftTerm: 3 raftIndex: 50"),
+            "c": try timeSeries(3, "leader: 2 raftTerm: 3 raftIndex: 45"),
         ])
         #expect(overview.term == 3 && overview.members.map(\.lagEntries) == [0, nil, 5])
         #expect(overview.members.last?.role == .learner)
@@ -114,7 +114,7 @@ import Testing
         metrics += histogram("moonraft_plugin_duration_seconds", #"plugin="p""#, count: 2000, seconds: 0.1)
         metrics += "moonraft_plugin_denies_total{plugin=\"p\"} 3\nmoonraft_plugin_denies_total{plugin=\"q\"} 9\n"
         metrics += "moonraft_slow_requests_total 7"
-        let overview = ClusterOverview(["a": try history(1, "", metrics), "b": try history(2, "", metrics)])
+        let overview = ClusterOverview(["a": try timeSeries(1, "", metrics), "b": try timeSeries(2, "", metrics)])
         #expect(
             lines(overview).suffix(8) == [
                 "CALL PER S MEAN 99 % FAIL/S BUSY", "Txn 1000 2 ms 3 ms 1000 200 %", "Range 4000 0.1 ms 3 ms 0 50 %",
@@ -135,12 +135,12 @@ import Testing
             grpc_server_handled_total{grpc_type="unary",grpc_method="Txn",grpc_code="OK"} 0
             grpc_server_handled_total{grpc_type="bidi_stream",grpc_method="Watch",grpc_code="OK"} 4
             """
-        let lines = lines(ClusterOverview(["a": try history(1, "", metrics)]))
+        let lines = lines(ClusterOverview(["a": try timeSeries(1, "", metrics)]))
         #expect(lines.suffix(3) == ["CALL PER S MEAN 99 % FAIL/S BUSY", "Range 10 - - 0 -", "Put 4 - - 1 -"])
     }
 
     @Test func aMemberThatReportsNothingIsUpUntilItRespondsAgain() throws {
-        var member = try history(1, "leader: 1")
+        var member = try timeSeries(1, "leader: 1")
         let sample = try #require(member.new)
         member.add(.failure(ProbeFailure(reason: "no login", knowsLeader: true)))
         let silent = lines(ClusterOverview(["a": member]))

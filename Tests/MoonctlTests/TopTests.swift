@@ -30,10 +30,10 @@ struct TopTests {
         return MemberSample(at: start + .seconds(seconds), status: status, members: members, metrics: page(metrics))
     }
 
-    private func history(_ samples: MemberSample...) -> MemberHistory {
-        var history = MemberHistory()
-        for sample in samples { history.add(.success(sample)) }
-        return history
+    private func timeSeries(_ samples: MemberSample...) -> MemberTimeSeries {
+        var timeSeries = MemberTimeSeries()
+        for sample in samples { timeSeries.add(.success(sample)) }
+        return timeSeries
     }
 
     @Test func labelsAreRead() {
@@ -64,12 +64,12 @@ struct TopTests {
     }
 
     @Test func statisticsCoverTheTimeBetweenTwoSamples() throws {
-        var down = MemberHistory()
+        var down = MemberTimeSeries()
         down.add(.failure(ProbeFailure(reason: "Connection refused")))
         let overview = ClusterOverview([
-            "m1:2379": history(
+            "m1:2379": timeSeries(
                 sample(1, leader: 1, at: 0, requests(1000, 0)), sample(1, leader: 1, at: 2, requests(1090, 10))),
-            "m2:2379": history(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, "")),
+            "m2:2379": timeSeries(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, "")),
             "http://m3:2379": down,
         ])
         #expect(overview.members.map(\.role) == [.leader, .follower, .down])
@@ -89,13 +89,13 @@ struct TopTests {
 
     @Test func aRestartedMemberCountsFromTheBeginning() {
         let new = "grpc_server_msg_received_total 30"
-        let member = history(
+        let member = timeSeries(
             sample(1, leader: 1, at: 0, "grpc_server_msg_received_total 5000"), sample(1, leader: 1, at: 2, new))
         #expect(member.rate("grpc_server_msg_received_total") == 15)
     }
 
     @Test func theCallsOfARestartedMemberAreShown() {
-        let member = history(
+        let member = timeSeries(
             sample(1, leader: 1, at: 0, requests(5000, 0)), sample(1, leader: 1, at: 2, requests(30, 0)))
         #expect(ClusterOverview(["a": member]).calls.map(\.perSecond) == [15])
     }
@@ -103,14 +103,14 @@ struct TopTests {
     @Test func membersWithDifferentBucketsAreAddedUp() {
         let finer = requests(0, 100).replacing("0.064", with: "0.032")
         let overview = ClusterOverview([
-            "a": history(sample(1, leader: 1, at: 0, ""), sample(1, leader: 1, at: 2, requests(100, 0))),
-            "b": history(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, finer)),
+            "a": timeSeries(sample(1, leader: 1, at: 0, ""), sample(1, leader: 1, at: 2, requests(100, 0))),
+            "b": timeSeries(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, finer)),
         ])
         #expect(overview.calls.map(\.perSecond) == [100] && overview.calls.allSatisfy { $0.slowSeconds > 0.03 })
     }
 
     @Test func nobodyResponds() {
-        var down = MemberHistory()
+        var down = MemberTimeSeries()
         down.add(.failure(ProbeFailure(reason: "no route")))
         let lines = TopReport(overview: ClusterOverview(["a:1": down])).lines(.plain)
         #expect(lines[1] == "0 of 1 members respond   no leader")

@@ -261,7 +261,7 @@ import Testing
         }
         #expect(decisions.prefix(10).allSatisfy { $0 == "report" })
         #expect(decisions.dropFirst(10) == [true, false, false].map { "leaveOut(isFirst: \($0))" }[...])
-        _ = limit.decide(.note(.info, "a"), now: Instant(nanoseconds: 5 * second), hasRoom: false)
+        _ = limit.decide(.note(.info, "a"), now: Instant(nanoseconds: 5 * second), hasCapacity: false)
         #expect(limit.nextEnd?.nanoseconds == 61 * second)
         #expect(limit.endPeriods(now: Instant(nanoseconds: 61 * second - 1)).isEmpty)
 

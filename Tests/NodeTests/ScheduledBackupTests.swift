@@ -39,7 +39,8 @@ import Testing
             let own = view(of: node).writer
             func name(_ revision: Int64, time: Int64 = 1000, by writer: UInt32, cluster: UInt64? = nil) -> String {
                 BackupName(
-                    cluster: cluster ?? node.clusterID, time: time, revision: revision, history: writer, writer: writer
+                    cluster: cluster ?? node.clusterID, time: time, revision: revision, timelineID: writer,
+                    writer: writer
                 ).text
             }
             let other = own ^ 0x100
@@ -62,7 +63,7 @@ import Testing
             let files = try directory.list("backups")
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [made.text]))
-            #expect((made.revision, made.history, made.writer) == (5, own, own) && made.index != nil)
+            #expect((made.revision, made.timelineID, made.writer) == (5, own, own) && made.index != nil)
             #expect(reported.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
 
             let path = directory.path + "/backups/" + made.text
@@ -118,8 +119,8 @@ import Testing
         return BackupPlan(names.map(\.text), cluster: 7, view: view, options: options)
     }
 
-    private func backup(at time: Int64, revision: Int64 = 5, history: UInt32 = 0xA1) -> BackupName {
-        BackupName(cluster: 7, time: time, revision: revision, history: history, writer: 0xA1)
+    private func backup(at time: Int64, revision: Int64 = 5, timelineID: UInt32 = 0xA1) -> BackupName {
+        BackupName(cluster: 7, time: time, revision: revision, timelineID: timelineID, writer: 0xA1)
     }
 
     @Test func aMemberWaitsOneIntervalForAnotherButTenSecondsToTenMinutes() {
@@ -143,10 +144,10 @@ import Testing
         #expect((0...5).map { plan(names + [made], keep: $0).surplus(after: made).count } == [3, 3, 2, 1, 0, 0])
     }
 
-    @Test func membersWithSeveralHistoriesAgreeOnTheLowest() {
+    @Test func membersWithSeveralTimelinesAgreeOnTheLowest() {
         #expect(plan([]).name(cluster: 7, at: 9, revision: 5) == backup(at: 9))
-        let names = [backup(at: 1, history: 0x50), backup(at: 2, history: 0x30), backup(at: 3, history: 0x70)]
-        #expect(plan(names).name(cluster: 7, at: 9, revision: 5) == backup(at: 9, history: 0x30))
+        let names = [backup(at: 1, timelineID: 0x50), backup(at: 2, timelineID: 0x30), backup(at: 3, timelineID: 0x70)]
+        #expect(plan(names).name(cluster: 7, at: 9, revision: 5) == backup(at: 9, timelineID: 0x30))
     }
 
     // MARK: News
@@ -155,8 +156,8 @@ import Testing
         let shared = SharedBackups()
         let reported = Noted<[String]>()
         shared.send { reported.add($0) }
-        let first = BackupAnnouncement(time: 10, history: 0xAB)
-        let second = BackupAnnouncement(time: 20, history: 0xAB)
+        let first = BackupAnnouncement(time: 10, timelineID: 0xAB)
+        let second = BackupAnnouncement(time: 20, timelineID: 0xAB)
         for news in [nil, first, first, second, nil, nil] { shared.report(news) }
         #expect(reported.all == [["10 ab"], ["20 ab"], []])
     }
@@ -166,7 +167,7 @@ import Testing
         for member in 1...3 as ClosedRange<MemberID> { shared.received(["\(member) f"], from: member, at: 100) }
         shared.received(["50 f"], from: 1, at: 100)
         shared.keep([1, 2])
-        #expect(shared.news.map(\.time).sorted() == [2, 50] && shared.news.map(\.history) == [15, 15])
+        #expect(shared.news.map(\.time).sorted() == [2, 50] && shared.news.map(\.timelineID) == [15, 15])
         for lines in [[], ["0 f"], ["5"], ["5 f f"], ["5 g"]] {
             shared.received(["2 f"], from: 2, at: 100)
             shared.received(lines, from: 2, at: 100)

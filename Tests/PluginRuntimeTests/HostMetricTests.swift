@@ -207,13 +207,13 @@ import Testing
     }
 
     @Test(arguments: ["enforce", "warn", "audit"])
-    func anUnmetRequirementCountsLikeARejection(_ mode: String) throws {
+    func anUnmetPreconditionCountsLikeARejection(_ mode: String) throws {
         let loop = try fixture.loop(
             hook: "admit_validate",
             body: "for _, t in ipairs{ 'a', 'b', 'c' } do a:require{ key = t, exists = true, text = t } end",
             binding: "mode = \"\(mode)\"")
         _ = loop.validate(put("/a"), alice)
-        let outcome = try #require(loop.requestRequirements).failed([1, 2], put("/a"), alice)
+        let outcome = try #require(loop.requestPreconditions).failed([1, 2], put("/a"), alice)
         let isEnforced = mode == "enforce"
         #expect(outcome.denial?.message == (isEnforced ? "plugin p: b" : nil))
         #expect(outcome.decisions.map(\.detail?.text) == ["b", "c"])
@@ -224,7 +224,7 @@ import Testing
         let warning = loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic())
         #expect((warning != nil) == (mode == "warn"))
         loop.beginRequest()
-        #expect(loop.requestRequirements == nil && loop.records.isEmpty)
+        #expect(loop.requestPreconditions == nil && loop.records.isEmpty)
     }
 
     @Test func aVMThatCannotStartIsTriedAgainAfterASecond() throws {

@@ -113,7 +113,7 @@ import Testing
         let fields = line.split(separator: "{")[1].split(separator: ",").map {
             String($0.prefix { $0 != ":" }).trimmingCharacters(in: .whitespaces)
         }
-        #expect(Set(fields) == Set(RequirementFunctions.rangeFields + RequirementFunctions.testFields))
+        #expect(Set(fields) == Set(PreconditionFunctions.rangeFields + PreconditionFunctions.testFields))
     }
 
     /// Helpers of a hook get its arguments.

@@ -169,7 +169,7 @@ import Testing
         #expect(names { $0.footprint == .readsStore } == reads)
     }
 
-    @Test func requirementsHaveTheirLimits() throws {
+    @Test func preconditionsHaveTheirLimits() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.check(
             """
@@ -182,7 +182,7 @@ import Testing
             for i = 2, 256 do a:require{ key = 'k' .. i, exists = true, text = 't' } end
             fails('at most 256', a.require, a, { key = 'more', exists = true, text = 't' })
             """)
-        let outcome = try #require(loop.requestRequirements).failed([0], put("/a"), alice)
+        let outcome = try #require(loop.requestPreconditions).failed([0], put("/a"), alice)
         #expect(outcome.denial?.message == "plugin p: " + String(repeating: "t", count: 512))
         let members = try fixture.loop(
             hook: "admit_validate", body: "a:require{ key = 'k', exists = true, text = 't' }",
@@ -203,10 +203,10 @@ import Testing
               a:require(c)
             end
             """)
-        let requirements = try #require(loop.requestRequirements)
-        #expect(store.unmet(requirements, by: put("/a")) == [6, 7])
+        let preconditions = try #require(loop.requestPreconditions)
+        #expect(store.unmet(preconditions, by: put("/a")) == [6, 7])
         let delete = PluginRequest(rpc: .deleteRange, ops: [PluginOp(kind: .deleteRange, key: Array("/k".utf8))])
-        #expect(store.unmet(requirements, by: delete) == [6, 7, 8, 9])
+        #expect(store.unmet(preconditions, by: delete) == [6, 7, 8, 9])
     }
 
     @Test func theIdOfARequestNamesItsMemberInPlainLetters() {

@@ -83,7 +83,7 @@ import Testing
         request.ops[0].ttl = 60
         _ = try chain("").evaluate(&request, alice)
         _ = pool.lease(for: 60, keys: LeasePool.maxKeys - 1, now: 0) { 7 }
-        _ = request.additions(reads: nil, requirements: nil) {
+        _ = request.writeSet(reads: nil, preconditions: nil) {
             pool.lease(for: $0, keys: $1, now: 0) {
                 lastID += 1
                 return lastID

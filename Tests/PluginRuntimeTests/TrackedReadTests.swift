@@ -43,7 +43,7 @@ import Testing
     private struct Entry {
         let seed: Int
         let result: [UInt8]?
-        let additions: Additions
+        let writeSet: PluginWriteSet
         let ticket: PendingWrites.Ticket?
     }
 
@@ -66,16 +66,16 @@ import Testing
         let (decision, result) = chain.run(call, &request, alice)
         if decision == .wait(for: .appliedState) { return nil }
         try #require(decision.isAllowed, "\(decision) \(fixture.log.all)")
-        let additions = request.additions(reads: chain.reads, requirements: nil) { _, _ in fatalError("no lifetime") }
+        let writeSet = request.writeSet(reads: chain.reads, preconditions: nil) { _, _ in fatalError("no lifetime") }
         return Entry(
-            seed: seed, result: result, additions: try #require(additions),
+            seed: seed, result: result, writeSet: try #require(writeSet),
             ticket: chain.reads.flatMap { pending?.add(request.ops, after: $0) })
     }
 
     private func apply(_ entry: Entry) -> ApplyError? {
         store.machine.store.beginBatch()
         defer { store.machine.store.endBatch() }
-        return store.apply(Command.adding(entry.additions.encoded, to: Command.encode(kind: .txn, body: []))).error
+        return store.apply(Command.adding(entry.writeSet.encoded, to: Command.encode(kind: .txn, body: []))).error
     }
 
     @Test func anAppliedEntryDoesWhatItsScriptWouldDoNow() throws {
@@ -100,8 +100,8 @@ import Testing
                 if error == .conflict { conflicts += 1 }
                 guard error == nil else { continue }
                 try #require(
-                    entry.result == now.result && entry.additions.writes == now.additions.writes, "\(entry.seed)")
-                if entry.additions.reads != now.additions.reads { pipelined += 1 }
+                    entry.result == now.result && entry.writeSet.writes == now.writeSet.writes, "\(entry.seed)")
+                if entry.writeSet.reads != now.writeSet.reads { pipelined += 1 }
             }
         }
         #expect(pipelined > 200 && conflicts > 200)

@@ -80,8 +80,8 @@ import Testing
         #expect(trial.ask(RecordedRequest(put("/b", "vv"), place: "")) == nil)
     }
 
-    /// A requirement is checked against the store, and a lease of the past is unknown.
-    @Test func requirementsCount() throws {
+    /// A precondition is checked against the store, and a lease of the past is unknown.
+    @Test func preconditionsCount() throws {
         try fixture.package(
             "limits", manifest: "hooks = [\"admit_validate\"]\ncapabilities = [\"kv.read\"]\n",
             lua: """

@@ -159,7 +159,7 @@ import Testing
     }
 
     @Test func theWriterIsNotifiedOnceWhenAFullSinkHasRoomAgain() async throws {
-        exporter.delivery.onRoom { [receiver] in receiver.log.withLock { $0.append("room") } }
+        exporter.delivery.onCapacity { [receiver] in receiver.log.withLock { $0.append("room") } }
         try write(Array(repeating: "x", count: 4_999))
         #expect(!state.isFull)
         try write(["x", "x"])

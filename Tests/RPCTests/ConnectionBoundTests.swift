@@ -83,7 +83,7 @@ import Testing
             capacity.append(call.hasCapacity)
             call.respond(zeros(size))
         }
-        calls.last?.respond(zeros(4096), hadRoom: true)
+        calls.last?.respond(zeros(4096), hadCapacity: true)
         #expect(capacity == [true, true, false, false, false])
         #expect(calls.map(\.code) == [.ok, .ok, .ok, .unavailable, .ok, .ok])
         #expect(server.usage.responses == 10_000 + 4101 + 4100 + 4101)

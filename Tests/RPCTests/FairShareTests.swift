@@ -57,10 +57,10 @@ private func flow(_ name: String, weight: Double = 1, _ requestClass: RequestCla
 }
 
 @Suite struct FairSemaphoreTests {
-    private let semaphore = FairSemaphore(sharedLimit: 100, assuredAmount: 10, assuredLimit: 20)
+    private let semaphore = FairSemaphore(sharedLimit: 100, reservedAmount: 10, reservedLimit: 20)
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test func aFlowGetsItsAssuredAmountWhileAnotherHoldsEverything() throws {
+    @Test func aFlowGetsItsReservedAmountWhileAnotherHoldsEverything() throws {
         let (noisy, quiet) = (flow("noisy"), flow("quiet"))
         #expect(semaphore.acquire(1000, for: noisy) != nil && semaphore.acquire(1000, for: noisy) == nil)
         let first = try #require(semaphore.acquire(10, for: quiet))
@@ -71,7 +71,7 @@ private func flow(_ name: String, weight: Double = 1, _ requestClass: RequestCla
         #expect(isGranted)
     }
 
-    @Test func manyFlowsDoNotExceedTheLimitOfAssuredAmounts() {
+    @Test func manyFlowsDoNotExceedTheLimitOfReservedAmounts() {
         semaphore.sharedLimit = 0
         #expect(["a", "b", "c"].map { semaphore.acquire(10, for: flow($0)) != nil } == [true, true, false])
     }

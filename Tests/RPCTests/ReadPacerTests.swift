@@ -77,7 +77,7 @@ final class TokenIdentifier: ClientIdentifier {
 
     @Test func anUnauthenticatedClientPaysForWorkThatWasDoneAfterAWait() throws {
         let client = try Paced(isUnauthenticated: true)
-        client.share.owedTime = .milliseconds(4)
+        client.share.unchargedTime = .milliseconds(4)
         try client.send("a")
         client.wait(untilMilliseconds: 19)
         #expect(client.events == "|")
@@ -124,8 +124,8 @@ final class TokenIdentifier: ClientIdentifier {
         var amongMany: [TimeAmount] = []
         for _ in 0..<4 {
             budget.spend(.milliseconds(1))
-            amongThree.append(budget.nextUnauthenticatedQuantum(rivals: 2) - start)
-            amongMany.append(budget.nextUnauthenticatedQuantum(rivals: 100) - start)
+            amongThree.append(budget.nextUnauthenticatedQuantum(competitors: 2) - start)
+            amongMany.append(budget.nextUnauthenticatedQuantum(competitors: 100) - start)
             budget.beginQuantum(now: start, afterPause: true)
         }
         #expect(amongThree == [5, 10, 15, 15].map(TimeAmount.milliseconds))

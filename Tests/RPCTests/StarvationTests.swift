@@ -31,7 +31,7 @@ import Testing
         #expect(held < 6 << 20 + 20 * (RPCServerConfiguration().writeBufferHighWaterBytes + 4096))
     }
 
-    /// Responses that wait for room are produced as the peer reads; none is rejected.
+    /// Responses that wait for capacity are produced as the peer reads; none is rejected.
     @Test func largeResponsesWaitUntilThePeerReads() throws {
         let server = try TestServer { $0.maxBufferedBytesPerConnection = 2 << 20 }
         defer { server.stop() }

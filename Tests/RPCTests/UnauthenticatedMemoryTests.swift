@@ -15,7 +15,7 @@ import Testing
             $0.unauthenticatedCallBytes = 1000
             $0.unauthenticatedMessageBytes = 10
             $0.maxUnauthenticatedGzipBytes = 100
-            $0.assuredBytesPerUnauthenticatedClient = 100
+            $0.reservedBytesPerUnauthenticatedClient = 100
             $0.maxBytesPerUnauthenticatedClient = 2500
             $0.maxUnauthenticatedBytes = 4000
         }
@@ -66,7 +66,7 @@ import Testing
         #expect(server.unauthenticatedBytes == 0)
     }
 
-    @Test func unauthenticatedClientsShareOneLimitButEachIsAssuredOfOneCall() throws {
+    @Test func unauthenticatedClientsShareOneLimitButEachIsGuaranteedOneCall() throws {
         let loop = try server().loop
         let reservations = (0..<3).map { _ in Reservation(ClientShare(loop)) }
         #expect(reservations[0].add(2500) && !reservations[0].add(1))

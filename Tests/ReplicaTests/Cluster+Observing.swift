@@ -81,9 +81,9 @@ extension Cluster {
         sent.compactMap { if case .request(let request) = $0 { request } else { nil } }
     }
 
-    /// Makes the data look like that of an earlier release, whose history gets no id.
-    func forgetHistory() throws {
-        for id in ids { try replica(id).machine.history = HistoryIdentity() }
+    /// Makes the data look like that of an earlier release, whose lineage gets no id.
+    func forgetLineage() throws {
+        for id in ids { try replica(id).machine.lineage = Lineage() }
     }
 
     /// Lets all members tell each other which commands they know.

@@ -62,10 +62,10 @@ import Testing
     @Test func aMemberThatWasTakenBackTooLateMakesUpForTheEntriesThatItSkipped() throws {
         let entries = [Command.raiseFeatureLevel(to: .version06), [], Command.beginHistory(id: 7, time: 1)]
         let machine = try cluster.replica(2).machine
-        #expect(machine.featureLevel == .version05 && machine.history.isPending)
+        #expect(machine.featureLevel == .version05 && machine.lineage.isPending)
 
         machine.applyCommandsSkippedByRelease05(entries)
-        #expect(machine.featureLevel == .version06 && machine.history.id == 7)
+        #expect(machine.featureLevel == .version06 && machine.lineage.id == 7)
     }
 
     @Test func anEntryWithTheLevelOfALaterReleaseIsNotIgnored() throws {

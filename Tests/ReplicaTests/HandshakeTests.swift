@@ -145,7 +145,7 @@ extension [HandshakeEffect] {
     }
 
     /// Members 2 and 3 bootstrapped the cluster again while member 1, which had the data, was away.
-    @Test func twoHistoriesRejectEachOther() throws {
+    @Test func twoLineagesRejectEachOther() throws {
         let meeting = try Meeting(wait: .milliseconds(1_000))
         let cluster = meeting.cluster
         try meeting.sendHelloToAll()
@@ -171,7 +171,7 @@ extension [HandshakeEffect] {
         #expect(try cluster.replica(1).peerInfo.incarnations == old.incarnations)
     }
 
-    /// A member that never ran has neither history. But each of the two others knows a different data directory for
+    /// A member that never ran has neither lineage. But each of the two others knows a different data directory for
     /// the third member.
     @Test func membersThatKnowDifferentDirectoriesOfAThirdRejectEachOther() throws {
         let meeting = try Meeting(wait: .milliseconds(1))

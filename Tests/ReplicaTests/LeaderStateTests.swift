@@ -23,10 +23,10 @@ import Testing
         #expect(!next.needsStamp(second: 60) && next.needsStamp(second: 61))
     }
 
-    @Test mutating func theHistoryIsCheckedOncePerInterval() {
-        #expect(state.beginHistoryCheck(interval: .seconds(1), now: .second(5)) != nil)
-        #expect(state.beginHistoryCheck(interval: .seconds(1), now: .second(5.999)) == nil)
-        #expect(state.beginHistoryCheck(interval: .seconds(1), now: .second(6)) == .second(5))
+    @Test mutating func theLineageIsCheckedOncePerInterval() {
+        #expect(state.beginLineageCheck(interval: .seconds(1), now: .second(5)) != nil)
+        #expect(state.beginLineageCheck(interval: .seconds(1), now: .second(5.999)) == nil)
+        #expect(state.beginLineageCheck(interval: .seconds(1), now: .second(6)) == .second(5))
     }
 
     @Test mutating func anActivationWaitsTwoElectionTimeoutsForAnAbsentMember() {

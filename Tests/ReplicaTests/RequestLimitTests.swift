@@ -37,7 +37,7 @@ import Testing
         #expect(try cluster.replica(member).pendingRequests == 0)
     }
 
-    @Test func questionsAndChangesShareTheLimitOfProposals() throws {
+    @Test func leaderQueriesAndChangesShareTheLimitOfProposals() throws {
         let cluster = try Cluster.led { $0.replica.maxPendingProposals = 2 }
         cluster.loseRequests()
         #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.responses.isEmpty)
@@ -138,7 +138,7 @@ import Testing
         let asked = try proposeTogether([putEntry(ofBytes: 10), Command.beginHistory(id: 1, time: 1)], cluster, at: 1)
         #expect(asked.map(\.wasApplied) == [true, false])
         #expect(asked.map(\.rejection) == [nil, .notCapable])
-        #expect(try cluster.replica(1).machine.history.id == 0)
+        #expect(try cluster.replica(1).machine.lineage.id == 0)
     }
 
     @Test func aListHasOneToSixteenChanges() throws {

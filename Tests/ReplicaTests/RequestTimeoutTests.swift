@@ -7,7 +7,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct RequestTimeoutTests {
-    /// A write, a read, two questions about a lease and a change of members.
+    /// A write, a read, two queries about a lease and a change of members.
     private func oneOfEachKind(_ cluster: Cluster, at id: MemberID) throws -> [Asked] {
         [
             try cluster.put("a", by: id), try cluster.ask(id) { .read($0) },

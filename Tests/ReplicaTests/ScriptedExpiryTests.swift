@@ -13,8 +13,8 @@ import Testing
         let cluster = try Cluster.led()
         try cluster.introduceAll()
         try cluster.propose(Command.raiseFeatureLevel(to: .version06), by: 1)
-        let followed = FollowedKeys(plugin: "p", intervals: [KeyInterval([0x61])])
-        for id in cluster.ids { try cluster.give(.followedKeys([followed]), to: id) }
+        let subscriptions = KeySubscription(plugin: "p", intervals: [KeyInterval([0x61])])
+        for id in cluster.ids { try cluster.give(.keySubscriptions([subscriptions]), to: id) }
         for lease in [1, 2] as [UInt8] {
             try cluster.propose(Command.leaseGrant(id: Int64(lease), ttlSeconds: 2), by: 1)
             try cluster.propose(Command.encode(kind: .put, body: [0x0A, 1, 0x60 + lease, 0x18, lease]), by: 1)
@@ -24,15 +24,15 @@ import Testing
     }
 
     private var scriptedRevocation: [UInt8] {
-        var additions = Additions()
-        additions.writes = [AddedWrite(author: "p", key: Array("bin".utf8), value: [])]
-        return Command.adding(additions.encoded, to: Command.leaseRevoke(id: 1, origin: .core))
+        var writeSet = PluginWriteSet()
+        writeSet.writes = [AddedWrite(author: "p", key: Array("bin".utf8), value: [])]
+        return Command.adding(writeSet.encoded, to: Command.leaseRevoke(id: 1, origin: .core))
     }
 
     @Test func theHostsRevocationHasTheWritesOfTheScripts() throws {
         let cluster = try clusterWithExpiredLeases()
         #expect(try cluster.replica(3).machine.leaseIDs() == [1])
-        #expect(cluster.expiredLeases.map(\.id) == [1] && cluster.expiredLeases.first?.followers == ["p"])
+        #expect(cluster.expiredLeases.map(\.id) == [1] && cluster.expiredLeases.first?.subscribers == ["p"])
         #expect(try cluster.propose(scriptedRevocation, by: 1).wasApplied)
         #expect(try cluster.version(of: "bin", at: 1) == 1 && cluster.replica(1).machine.timers.missed.isEmpty)
     }

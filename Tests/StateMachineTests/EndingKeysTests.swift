@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct EndingKeysTests {
     private let machine = Machine.atNewestLevel()
-    private let followed = [FollowedKeys(plugin: "p", intervals: [KeyInterval(prefix: bytes("u/"))])]
+    private let followed = [KeySubscription(plugin: "p", intervals: [KeyInterval(prefix: bytes("u/"))])]
 
     init() {
         machine.state.promote(now: machine.now, extendMilliseconds: 0)
@@ -40,14 +40,14 @@ import Testing
         #expect(result.error == (race == .none || race == .otherKey ? nil : .conflict))
     }
 
-    @Test func aLeaseWithoutFollowedKeysExpiresWithoutScripts() throws {
+    @Test func aLeaseWithoutSubscribersExpiresWithoutScripts() throws {
         machine.put("other", "1", lease: 7)
         #expect(plan(at: 1000) == nil)
         #expect(machine.apply(try entry(plan(at: 3000))).error == nil)
         #expect(try machine.pairs() == "[]" && machine.state.timers.missed.isEmpty)
     }
 
-    @Test func aFollowedKeyThatComesAfterThePlanStopsTheExpiry() throws {
+    @Test func aSubscribedKeyThatComesAfterThePlanStopsTheExpiry() throws {
         let revocation = try entry(plan(at: 3000))
         machine.put("u/late", "1", lease: 7)
         #expect(machine.apply(revocation).error == .conflict && machine.keys(ofLease: 7) == ["u/late"])

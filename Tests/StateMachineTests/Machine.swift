@@ -124,10 +124,10 @@ final class Machine {
     }
 
     @discardableResult
-    func apply(_ entry: [UInt8], adding build: (inout Additions) -> Void) -> ApplyResult {
-        var additions = Additions()
-        build(&additions)
-        return apply(Command.adding(additions.encoded, to: entry))
+    func apply(_ entry: [UInt8], adding build: (inout PluginWriteSet) -> Void) -> ApplyResult {
+        var writeSet = PluginWriteSet()
+        build(&writeSet)
+        return apply(Command.adding(writeSet.encoded, to: entry))
     }
 
     /// A machine that applies the commands of this release.

@@ -84,7 +84,7 @@ import Testing
     }
 }
 
-@Test func additionsTakeEffectOnAMemberWhoseQuotaIsFull() {
+@Test func aWriteSetTakesEffectOnAMemberWhoseQuotaIsFull() {
     var configuration = StateMachineConfiguration()
     configuration.quotaBytes = 1
     let machine = Machine(configuration)

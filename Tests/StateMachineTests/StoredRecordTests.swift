@@ -29,7 +29,7 @@ import Testing
         meta.currentRevision = 7
         meta.scheduledCompactRevision = 6
         meta.finishedCompactRevision = 0
-        meta.history = HistoryIdentity(.bootstrap).restored()
+        meta.lineage = Lineage(.bootstrap).restored()
         meta.origin = 5
         var found = StoredMeta()
         let areSound = meta.changes.map { read($0.key, $0.value ?? [], into: &found) }

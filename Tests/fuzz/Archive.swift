@@ -43,7 +43,7 @@ func archiveHarnesses() throws -> [Harness] {
         Harness("names", texts: [names]) { text in
             let files = text.split(separator: " ").map(String.init)
             let timeline = Timeline(
-                history: 2, bases: files.compactMap(BackupName.init), changes: files.compactMap(ChangesName.init))
+                id: 2, bases: files.compactMap(BackupName.init), changes: files.compactMap(ChangesName.init))
             _ = (timeline.newest, timeline.endsWithoutBase, timeline.obsoleteChanges)
             _ = timeline.next(after: timeline.restorableIndex)
             try check(!timeline.windows.map(\.start).isEmpty)

@@ -314,7 +314,7 @@ package nonisolated struct Format_ImportPosition: Sendable {
   fileprivate var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
 }
 
-/// What plugins add to a command. Each write of a script carries it, so StateMachine/Additions has its own codec.
+/// What plugins add to a command. Each write of a script carries it, so StateMachine/WriteSets has its own codec.
 package nonisolated struct Format_Additions: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

@@ -9,11 +9,11 @@ import MoonraftText
 extension DiagnosisOptions {
     package init(
         _ configuration: NodeConfiguration,
-        marks: MarkLog,
+        annotations: AnnotationLog,
         members: @escaping @Sendable () -> [Member]
     ) {
         self.init()
-        self.marks = marks
+        self.annotations = annotations
         self.members = members
         settings = configuration.texts
         var shared = settings.filter { clusterWideSettingKeys.contains($0.key) }

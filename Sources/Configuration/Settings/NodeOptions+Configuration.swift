@@ -79,7 +79,7 @@ extension NodeOptions {
         slowDiskTime = settings.log.slowDisk.limit
         // A request can also be slow before it reaches the replica, for example in a plugin. Describe its proposal
         // then, too.
-        maxEntryBytes = settings.limits.maxRequestBytes + Requirement.maxBytes + 1024
+        maxEntryBytes = settings.limits.maxRequestBytes + Precondition.maxBytes + 1024
         tokenLifetime = .seconds(settings.auth.tokenSeconds)
     }
 }

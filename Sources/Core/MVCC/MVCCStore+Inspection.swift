@@ -1,4 +1,4 @@
-// Questions of operators that the index answers alone, without reading a record. Any thread.
+// Queries of operators that the index answers alone, without reading a record. Any thread.
 
 import MoonraftKVCodec
 

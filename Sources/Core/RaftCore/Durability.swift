@@ -30,7 +30,7 @@ struct Durability: Sendable {
     /// A snapshot that the next batch must carry.
     var snapshot: SnapshotMetadata?
     /// Whether a message waits for a batch that has not been handed out yet.
-    private(set) var isBatchOwed = false
+    private(set) var isBatchRequired = false
 
     private var handedOut: UInt64 = 0
     private var acknowledged: UInt64 = 0
@@ -55,7 +55,7 @@ struct Durability: Sendable {
     ) -> PersistBatch {
         handedOut += 1
         batches.append(Batch(sequence: handedOut, vouchesThrough: lastIndex))
-        isBatchOwed = false
+        isBatchRequired = false
         defer { snapshot = nil }
         return PersistBatch(
             sequence: handedOut, snapshot: snapshot, entries: entries, hardState: hardState)
@@ -86,10 +86,10 @@ struct Durability: Sendable {
     mutating func hold(
         _ message: Message, hasUnwrittenState: Bool, limit: Int
     ) -> Message? {
-        let sequence = hasUnwrittenState || isBatchOwed ? handedOut + 1 : handedOut
+        let sequence = hasUnwrittenState || isBatchRequired ? handedOut + 1 : handedOut
         if sequence <= acknowledged { return message }
         guard held.count < limit else { return nil }
-        if sequence > handedOut { isBatchOwed = true }
+        if sequence > handedOut { isBatchRequired = true }
         held.append(Held(sequence: sequence, message: message))
         return nil
     }

@@ -30,7 +30,7 @@ package struct Progress: Sendable {
     /// heartbeats, and their appends would pile up behind the entries on a slow link.
     private var isCheckOutstanding = false
     /// Send an append to the member even if there are no new entries for it.
-    private(set) var owesAppend = false
+    private(set) var needsAppend = false
     /// The last commit index that was sent to the member.
     private(set) var sentCommit: LogIndex = 0
     /// The last index of each append in flight. Empty unless in `replicate`.
@@ -95,8 +95,8 @@ package struct Progress: Sendable {
     /// Whether an append without entries must be sent now.
     func wantsEmptyAppend(commit: LogIndex) -> Bool {
         switch state {
-        case .probe: !isProbeOutstanding && (owesAppend || sentCommit < commit)
-        case .replicate: owesAppend
+        case .probe: !isProbeOutstanding && (needsAppend || sentCommit < commit)
+        case .replicate: needsAppend
         case .snapshot: false
         }
     }
@@ -112,11 +112,11 @@ package struct Progress: Sendable {
     mutating func reported(commit: LogIndex) { sentCommit = max(sentCommit, commit) }
 
     /// Requests an append even if there is nothing new, to find out how far the member is.
-    mutating func requestAppend() { owesAppend = true }
+    mutating func requestAppend() { needsAppend = true }
 
     /// Records that an append was sent with `count` entries starting at `next` and `bytes` of payload.
     mutating func sent(count: Int, bytes: Int, commit: LogIndex) {
-        owesAppend = false
+        needsAppend = false
         reported(commit: commit)
         switch state {
         case .probe:
@@ -172,7 +172,7 @@ package struct Progress: Sendable {
         guard !isCheckOutstanding, match < lastIndex || state == .probe else { return }
         isCheckOutstanding = true
         isProbeOutstanding = false
-        owesAppend = true
+        needsAppend = true
     }
 
     /// Handles a failed connection. Appends in flight are probably lost.
@@ -184,7 +184,7 @@ package struct Progress: Sendable {
     mutating func becomeSnapshot(at index: LogIndex) {
         state = .snapshot(pending: index)
         inflights.removeAll()
-        owesAppend = false
+        needsAppend = false
     }
 
     /// Handles the end of a snapshot transfer. The member's next response resumes replication.

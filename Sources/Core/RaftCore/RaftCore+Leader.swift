@@ -67,7 +67,7 @@ extension RaftCore {
     var isGathering: Bool {
         gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1
             && log.lastIndex - log.handedOutIndex < configuration.maxGatheredEntries
-            && !durability.isBatchOwed && transferTarget == nil && hasCommittedInTerm
+            && !durability.isBatchRequired && transferTarget == nil && hasCommittedInTerm
     }
 
     /// Updates this member's own progress from its durable entries.

@@ -62,7 +62,7 @@ extension RaftCore {
         outbox.messages.append(Message(from: id, to: to, term: term, body: body))
     }
 
-    private var isBatchDue: Bool { durability.isBatchOwed || (hasUnwrittenState && !isGathering) }
+    private var isBatchDue: Bool { durability.isBatchRequired || (hasUnwrittenState && !isGathering) }
 
     private var hasDeliverableEntries: Bool {
         pendingInstall == nil && !isHalted && min(commitIndex, log.stableIndex) > deliveredIndex

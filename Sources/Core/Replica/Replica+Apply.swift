@@ -11,7 +11,7 @@ extension Replica {
         let time = leases.time(at: now)
         let revokedBefore = statistics.leasesRevoked
         let termBefore = machine.appliedTerm
-        let wasPending = machine.history.isPending
+        let wasPending = machine.lineage.isPending
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
         effects.responses.reserveCapacity(effects.responses.count + entries.count)
         machine.heldResponseBytes = 0
@@ -30,7 +30,7 @@ extension Replica {
         guard count > 0 else { return }
         let last = entries[count - 1]
         raft.applied(to: last.index)
-        if machine.appliedTerm != termBefore || machine.history.isPending != wasPending { announceHistory() }
+        if machine.appliedTerm != termBefore || machine.lineage.isPending != wasPending { announceLineage() }
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
         // for followers and for the archive of backups.
@@ -40,9 +40,9 @@ extension Replica {
             takeOverLeases(now)
             membership.retryChanges()
             publish(now)
-            // A new cluster opens its port only once its history has an id, so this must not wait for a tick.
+            // A new cluster opens its port only once its lineage has an id, so this must not wait for a tick.
             raiseFeatureLevel(now)
-            recordHistory(now)
+            recordLineage(now)
         }
         // Revocations were applied, so there is room for the next ones.
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }
@@ -166,10 +166,10 @@ extension Replica {
     func membershipChanged() {
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        let summary = historySummary
+        let summary = lineageSummary
         announce {
             $0.membershipIndex = summary?.appliedIndex ?? 0
-            $0.history = summary
+            $0.lineage = summary
         }
         saveMembership()
         backend.outgoingSnapshots.membersChanged(to: machine.members.map(\.id))

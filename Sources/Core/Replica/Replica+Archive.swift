@@ -8,7 +8,7 @@ extension Replica {
         AppliedLog(
             entries: raft.log.entries(from: max(index, raft.log.firstIndex), through: machine.appliedIndex),
             index: machine.appliedIndex, revision: machine.store.currentRevision, runningHash: machine.runningHash,
-            times: machine.times, forkIndex: machine.history.forkIndex, compactedIndex: backend.compactedIndex)
+            times: machine.times, forkIndex: machine.lineage.forkIndex, compactedIndex: backend.compactedIndex)
     }
 
     func compactLog(through index: LogIndex) {

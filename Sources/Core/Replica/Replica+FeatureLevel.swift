@@ -13,7 +13,7 @@ extension Replica {
     var commonFeatureLevel: FeatureLevel {
         let levels = machine.members.map { member -> FeatureLevel in
             if member.id == raft.id { return peerInfo.permittedFeatureLevel }
-            if let level = participation.permittedFeatureLevel(ofRival: member.id) { return level }
+            if let level = participation.permittedFeatureLevel(ofDivergedPeer: member.id) { return level }
             return isConnected(member.id)
                 ? participation.info(of: member.id)?.permittedFeatureLevel ?? .oldest : .oldest
         }

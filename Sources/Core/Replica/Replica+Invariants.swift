@@ -24,7 +24,8 @@ extension Replica {
         precondition(
             !isRepairing || serving.level == .nothing, "a member under repair is \(serving)")
         precondition(
-            !machine.history.owesRevision || serving != .yes, "a restored member serves before its revision is raised")
+            !machine.lineage.needsRevisionBump || serving != .yes,
+            "a restored member serves before its revision is raised")
         precondition(
             awaitsSnapshot || machine.appliedIndex == 0 || machine.origin != 0,
             "the state at entry \(machine.appliedIndex) has no origin")

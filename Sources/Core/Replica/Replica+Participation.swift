@@ -12,10 +12,10 @@ extension Replica {
     package var peerInfo: PeerInfo { participation.peerInfo }
 
     /// What this member's state and log show about its past; nil while it has no state.
-    package var historySummary: HistorySummary? { machine.historySummary(with: raft.log) }
+    package var lineageSummary: LineageSummary? { machine.lineageSummary(with: raft.log) }
 
-    /// The peer URLs of the members of other histories that this one has met recently.
-    package var rivalURLs: [String] { participation.rivalURLs }
+    /// The peer URLs of the members of other lineages that this one has met recently.
+    package var divergedPeerURLs: [String] { participation.divergedPeerURLs }
 
     /// What only an operator can do to make this member serve; nil if there is nothing.
     package var advice: String? { participation.advice }
@@ -26,7 +26,7 @@ extension Replica {
         if isRepairing { return .repairing }
         if !participation.mayServe { return .otherHistory }
         if isStalled { return .stalled }
-        if machine.history.owesRevision { return .awaitingRevision }
+        if machine.lineage.needsRevisionBump { return .awaitingRevision }
         if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .awaitingMigration }
         if machine.store.isSealed { return .importing }
         guard let wanted = membership.management.wanted, raft.confState.voters.count <= wanted.size / 2 else {
@@ -47,7 +47,7 @@ extension Replica {
     var view: MemberView {
         MemberView(
             own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
-            lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, history: historySummary,
+            lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, lineage: lineageSummary,
             featureLevel: machine.featureLevel, wanted: membership.management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
@@ -72,7 +72,7 @@ extension Replica {
 
     func receivedHello(_ hello: PeerHello, now: Instant) {
         carryOut(participation.receive(hello, view, now: now), now: now)
-        reviewStanding(now)
+        reviewPrecedence(now)
     }
 
     /// Runs at each tick while this member waits for the other initial members.
@@ -95,10 +95,10 @@ extension Replica {
     func announce(_ change: (inout PeerInfo) -> Void) { effects.handshakes += participation.announce(change) }
 
     /// Tells the peers what this member has applied. Needed after the entries that decide whether two members agree: the
-    /// first of a term or of a history, and membership changes.
-    func announceHistory() {
-        let summary = historySummary
-        announce { $0.history = summary }
+    /// first of a term or of a lineage, and membership changes.
+    func announceLineage() {
+        let summary = lineageSummary
+        announce { $0.lineage = summary }
     }
 
     /// Handles a message that Raft has rejected.
@@ -115,7 +115,7 @@ extension Replica {
             }
         case .conflictBelowCommit(let index, let commit):
             // The Hello messages show the conflict as soon as the leader has committed anything.
-            announceHistory()
+            announceLineage()
             effects.warnings.append(view.otherEntry(ofLeader: peer, at: index, commit: commit))
         // Messages that a removed member had already sent are normal.
         case .unknownPeer(let id) where machine.isRemoved(id): break
@@ -124,7 +124,7 @@ extension Replica {
         }
     }
 
-    // MARK: Other histories
+    // MARK: Other lineages
 
     func isConnected(_ id: MemberID) -> Bool {
         id == raft.id || (liveness.isConnected(id) && !participation.ignores(id) && raft.confState.contains(id))
@@ -138,22 +138,22 @@ extension Replica {
             && connectedVoters <= raft.confState.voters.count / 2
     }
 
-    private var standing: Standing {
-        var standing = Standing()
-        standing.isUnused = machine.isUnused
+    private var precedence: Precedence {
+        var precedence = Precedence()
+        precedence.isUnused = machine.isUnused
         // A sole voter is as good as elected. And a follower may not reach all voters of its leader's quorum.
         if raft.leader != nil || isSoleVoter {
-            standing.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1)
+            precedence.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1)
         }
-        return standing
+        return precedence
     }
 
     /// Decides whether this side may serve. Runs at each tick, and whenever something that it depends on has changed.
-    func reviewStanding(_ now: Instant) {
+    func reviewPrecedence(_ now: Instant) {
         let couldServe = participation.mayServe
         // `isConnected` reads `participation`, which must not overlap with its change.
         let connected = raft.confState.members.filter(isConnected)
-        effects.handshakes += participation.review(standing, isConnected: connected.contains, now: now)
+        effects.handshakes += participation.review(precedence, isConnected: connected.contains, now: now)
         if couldServe, !participation.mayServe {
             rejectRequests(.stopped)
         } else if !couldServe, participation.mayServe {
@@ -186,16 +186,16 @@ extension Replica {
     }
 
     /// Runs at each tick of a leader.
-    func recordHistory(_ now: Instant) {
-        guard machine.history.isPending || participation.hasRivals, mayUse(.version06),
-            let history = historySummary,
-            let lastCheck = leaderState.beginHistoryCheck(interval: configuration.electionTimeout, now: now)
+    func recordLineage(_ now: Instant) {
+        guard machine.lineage.isPending || participation.hasDivergedPeers, mayUse(.version06),
+            let lineage = lineageSummary,
+            let lastCheck = leaderState.beginLineageCheck(interval: configuration.electionTimeout, now: now)
         else { return }
-        if machine.history.isPending {
+        if machine.lineage.isPending {
             let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
-        for member in participation.membersWithOtherWrites(than: history, since: lastCheck) {
+        for member in participation.membersWithOtherWrites(than: lineage, since: lastCheck) {
             raiseAlarm(.otherHistory, for: member, now: now)
         }
     }
@@ -205,8 +205,8 @@ extension Replica {
         proposeOwn(Command.alarm(.activate, member: member, type: type, origin: .core), now: now)
     }
 
-    /// Whether the first leader is about to assign the id of this history.
-    package var awaitsHistoryID: Bool {
-        machine.history.isPending && max(machine.featureLevel, commonFeatureLevel) >= .version06
+    /// Whether the first leader is about to assign the id of this lineage.
+    package var awaitsLineageID: Bool {
+        machine.lineage.isPending && max(machine.featureLevel, commonFeatureLevel) >= .version06
     }
 }

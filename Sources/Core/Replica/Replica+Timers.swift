@@ -25,7 +25,7 @@ extension Replica {
             raft.tick()
             holdFirstElection(now)
         }
-        reviewStanding(now)
+        reviewPrecedence(now)
         effects.handshakes += participation.dropPeers(below: machine.featureLevel)
         membership.management.tick(commitIndex: raft.commitIndex, now: now)
         followStops()
@@ -83,7 +83,7 @@ extension Replica {
 
     private func runLeaderTimers(_ now: Instant) {
         raiseFeatureLevel(now)
-        recordHistory(now)
+        recordLineage(now)
         // A change may have waited for an entry that is applied by now.
         membership.retryChanges()
         if let target = backend.dueAutoCompaction(

@@ -70,9 +70,9 @@ package final class Replica {
         peerInfo.supportedFeatureLevel = machine.configuration.supportedFeatureLevel
         peerInfo.maxFeatureLevel = configuration.maxFeatureLevel
         peerInfo.membershipIndex = raft.appliedIndex
-        peerInfo.history = machine.historySummary(with: raft.log)
-        peerInfo.standing.isUnused = machine.isUnused
-        peerInfo.standing.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
+        peerInfo.lineage = machine.lineageSummary(with: raft.log)
+        peerInfo.precedence.isUnused = machine.isUnused
+        peerInfo.precedence.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
         ticker = Ticker(configuration, now: now)
@@ -152,7 +152,7 @@ package final class Replica {
         case .historyHashed(let job, let hash): historyHashed(job, hash: hash)
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: if integrity.foundNoDamage(now: now) { effects.logEvents.append(.damageGone) }
-        case .followedKeys(let keys): leases.follow(keys)
+        case .keySubscriptions(let keys): leases.subscribe(to: keys)
         case .wantedMembers(let wanted): want(wanted)
         case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)
@@ -268,7 +268,7 @@ package final class Replica {
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         machine.demote()
         if soft.role != .leader { rejectQueuedChanges() }
-        reviewStanding(now)
+        reviewPrecedence(now)
         if let waiter = membership.leaderChanged(to: soft.leader, now: now) { respond(waiter, .success(())) }
         if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }
         guard stopDeadline != nil, soft.role != .leader else { return }

@@ -18,8 +18,8 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case corrupt
     /// The request has read a record that is damaged on this member.
     case dataLoss
-    /// A plugin's requirement is not met. `ApplyResult.unmet` says which one.
-    case requirementNotMet
+    /// A plugin's precondition is not met. `ApplyResult.unmet` says which one.
+    case preconditionNotMet
     /// Keys have changed since a plugin read them. `ApplyResult.unmet` has the position of the read. The member that
     /// proposed the command evaluates the request again.
     case conflict
@@ -95,7 +95,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .noSpace: "etcdserver: mvcc: database space exceeded"
         case .corrupt: "etcdserver: corrupt cluster"
         case .dataLoss: "moonraft: a stored record is damaged; the log of the member names its key"
-        case .requirementNotMet: "moonraft: a plugin's requirement is not met"
+        case .preconditionNotMet: "moonraft: a plugin's requirement is not met"
         case .conflict: "moonraft: keys have changed since a plugin read them"
         case .timerStepTaken: "moonraft: this step of the timer has already been taken"
         case .leaseIsShared: "moonraft: a plugin gave the keys of this lease their lifetime; delete the keys instead"

@@ -30,7 +30,7 @@ extension StateMachine {
 
     /// Makes up for release 0.5, which skips the commands that it does not know and counts them as applied. It meets them if
     /// a member is taken back to it while the entry that raises the level is in the log, but not yet in the database. The
-    /// member would stay at the old level, and later give the history a second id.
+    /// member would stay at the old level, and later give the lineage a second id.
     ///
     /// - Parameter entries: the data of the applied entries that the log still has, in order.
     package func applyCommandsSkippedByRelease05(_ entries: some Sequence<[UInt8]>) {

@@ -37,7 +37,7 @@ extension StateMachine {
         if lease.isShared && !expired { throw .leaseIsShared }
         let keys = lease.sortedKeys(noting: store.noteProgress)
         var events: EventBatch?
-        if !keys.isEmpty || openAdditions != nil {
+        if !keys.isEmpty || openWriteSet != nil {
             store.begin(reader: reader)
             for key in keys {
                 key.withUnsafeBytes { bytes in

@@ -6,7 +6,7 @@ package struct ApplyResult: Sendable {
     /// Set when the command was rejected. With `noSpace`, `responseTooLarge` and `dataLoss` the change may still have
     /// happened (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
     package var error: ApplyError?
-    /// The positions of the requirements that were not met. With the error `requirementNotMet` at least one of them was
+    /// The positions of the preconditions that were not met. With the error `preconditionNotMet` at least one of them was
     /// binding, without it all were advisory.
     package var unmet: [Int] {
         get { details?.unmet ?? [] }
@@ -23,7 +23,7 @@ package struct ApplyResult: Sendable {
         get { details?.effect ?? ApplyEffect.none }
         set { details = Details(unmet: unmet, body: body, effect: newValue, scriptEffects: scriptEffects) }
     }
-    /// What the additions of plugins have caused besides their writes.
+    /// What the write set of plugins has caused besides its writes.
     package var scriptEffects: [ScriptEffect] {
         get { details?.scriptEffects ?? [] }
         set { details = Details(unmet: unmet, body: body, effect: effect, scriptEffects: newValue) }
@@ -98,7 +98,7 @@ package enum ApplyEffect: Equatable, Sendable {
     indirect case authenticated(user: AuthName, token: String)
 }
 
-/// What the additions of a command cause. The command has an effect of its own too.
+/// What the write set of a command causes. The command has an effect of its own too.
 package enum ScriptEffect: Equatable, Sendable {
     /// A timer or a job has taken a step.
     case timerAdvanced

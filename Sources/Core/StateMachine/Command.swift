@@ -3,17 +3,17 @@
 //   byte 0   format version, 1
 //   byte 1   kind (`Command.Kind`)
 //   byte 2   origin (`Command.Origin`)
-//   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that requirements follow, bit 3
-//            that the id of an activation follows, bit 4 that additions follow, bit 5 that a time ends the entry, the
+//   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that preconditions follow, bit 3
+//            that the id of an activation follows, bit 4 that a write set follows, bit 5 that a time ends the entry, the
 //            others are 0
 //   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
 //   then     with bit 3: 8 bytes little endian: the activation whose plugins evaluated the request
 //            (Plugins/PluginState.swift); without it, 0
 //   then     with bit 1: the caller (Auth/Caller.swift)
-//   then     with bit 2: a varint with their length, and the requirements (Requirements/Requirement.swift)
-//   then     with bit 4: a varint with their length, and the additions of plugins (Additions/Additions.swift)
+//   then     with bit 2: a varint with their length, and the preconditions (Preconditions/Precondition.swift)
+//   then     with bit 4: a varint with its length, and the write set of plugins (WriteSets/PluginWriteSet.swift)
 //   then     the body: one protobuf message, or the bytes of a string
-//   then     with bit 5: 8 bytes little endian: the leader's clock in seconds since 1970 (History/RevisionTimes.swift)
+//   then     with bit 5: 8 bytes little endian: the leader's clock in seconds since 1970 (Lineage/RevisionTimes.swift)
 //
 //   kind      body; messages without a package are those of proto/formats/state.proto
 //   1 to 4    etcdserverpb.PutRequest, DeleteRangeRequest, TxnRequest, CompactionRequest
@@ -49,13 +49,13 @@ package enum Command {
     package static let tagSize = 16
     /// Set in byte 3 when a caller follows the header and the tag.
     package static let callerFlag: UInt8 = 2
-    /// Set in byte 3 when requirements follow the header, the tag and the caller.
-    package static let requirementsFlag: UInt8 = 4
+    /// Set in byte 3 when preconditions follow the header, the tag and the caller.
+    package static let preconditionsFlag: UInt8 = 4
     /// Set in byte 3 when the id of an activation follows the header and the tag.
     package static let activationFlag: UInt8 = 8
     package static let activationSize = 8
-    /// Set in byte 3 when additions precede the body.
-    package static let additionsFlag: UInt8 = 16
+    /// Set in byte 3 when a write set precedes the body.
+    package static let writeSetFlag: UInt8 = 16
     /// Set in byte 3 when a time follows the body.
     package static let timeFlag: UInt8 = 32
     package static let timeSize = 8
@@ -151,10 +151,10 @@ package enum Command {
         package var activation: UInt64 = 0
         /// An encoded `Caller`; empty when there is none.
         package var caller: UnsafeRawBufferPointer
-        /// Encoded requirements; empty when there are none.
-        package var requirements: UnsafeRawBufferPointer
-        /// Encoded ``Additions``; empty when there are none.
-        package var additions: UnsafeRawBufferPointer
+        /// Encoded preconditions; empty when there are none.
+        package var preconditions: UnsafeRawBufferPointer
+        /// The encoded ``PluginWriteSet``; empty if there is none.
+        package var writeSet: UnsafeRawBufferPointer
         package var body: UnsafeRawBufferPointer
     }
 
@@ -170,23 +170,23 @@ package enum Command {
         if flags == 0 {
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             return Parts(
-                kind: kind, origin: origin, caller: nothing, requirements: nothing, additions: nothing,
+                kind: kind, origin: origin, caller: nothing, preconditions: nothing, writeSet: nothing,
                 body: UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
         }
         let entry = flags & timeFlag == 0 ? entry : UnsafeRawBufferPointer(rebasing: entry.dropLast(timeSize))
         let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
         let start = flags & activationFlag == 0 ? afterTag : afterTag + activationSize
-        let knownFlags = tagFlag | callerFlag | requirementsFlag | activationFlag | additionsFlag | timeFlag
+        let knownFlags = tagFlag | callerFlag | preconditionsFlag | activationFlag | writeSetFlag | timeFlag
         guard flags & ~knownFlags == 0, entry.count >= start else { throw .unknownCommand }
         let rest = UnsafeRawBufferPointer(rebasing: entry[start...])
         let size = flags & callerFlag == 0 ? 0 : try Caller.size(in: rest)
         let caller = UnsafeRawBufferPointer(rebasing: rest[..<size])
         var body = UnsafeRawBufferPointer(rebasing: rest[size...])
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        let requirements = flags & requirementsFlag == 0 ? nothing : try takeBlock(from: &body)
-        let additions = flags & additionsFlag == 0 ? nothing : try takeBlock(from: &body)
+        let preconditions = flags & preconditionsFlag == 0 ? nothing : try takeBlock(from: &body)
+        let writeSet = flags & writeSetFlag == 0 ? nothing : try takeBlock(from: &body)
         var parts = Parts(
-            kind: kind, origin: origin, caller: caller, requirements: requirements, additions: additions, body: body)
+            kind: kind, origin: origin, caller: caller, preconditions: preconditions, writeSet: writeSet, body: body)
         if start > afterTag {
             parts.activation = UInt64(littleEndian: entry.loadUnaligned(fromByteOffset: afterTag, as: UInt64.self))
         }
@@ -204,19 +204,19 @@ package enum Command {
         return block
     }
 
-    /// Adds requirements to an entry that has no tag, requirements or additions.
-    package static func requiring(_ requirements: [UInt8], for entry: [UInt8]) -> [UInt8] {
-        inserting(requirements, requirementsFlag, into: entry)
+    /// Adds preconditions to an entry that has no tag, preconditions or write set.
+    package static func requiring(_ preconditions: [UInt8], for entry: [UInt8]) -> [UInt8] {
+        inserting(preconditions, preconditionsFlag, into: entry)
     }
 
-    /// Adds encoded ``Additions`` to an entry that has neither a tag nor additions.
-    package static func adding(_ additions: [UInt8], to entry: [UInt8]) -> [UInt8] {
-        inserting(additions, additionsFlag, into: entry)
+    /// Adds an encoded ``PluginWriteSet`` to an entry that has neither a tag nor a write set.
+    package static func adding(_ writeSet: [UInt8], to entry: [UInt8]) -> [UInt8] {
+        inserting(writeSet, writeSetFlag, into: entry)
     }
 
     private static func inserting(_ block: [UInt8], _ flag: UInt8, into entry: [UInt8]) -> [UInt8] {
         let body = entry.withUnsafeBytes { bytes in (try? parse(bytes))?.body.count }
-        guard let body, entry[3] & (tagFlag | additionsFlag | flag) == 0 else {
+        guard let body, entry[3] & (tagFlag | writeSetFlag | flag) == 0 else {
             preconditionFailure("a block with flag \(flag) for an entry with flags \(entry.dropFirst(3).first ?? 0)")
         }
         var writer = ByteWriter(capacity: entry.count + block.count + 5)
@@ -245,7 +245,7 @@ package enum Command {
 
     /// The lease of an expiry that scripts may have seen; nil for every other entry.
     package static func leaseOfScriptedExpiry(_ entry: [UInt8]) -> Int64? {
-        guard kind(of: entry) == .leaseRevoke, origin(of: entry) == .core, entry[3] & additionsFlag != 0 else {
+        guard kind(of: entry) == .leaseRevoke, origin(of: entry) == .core, entry[3] & writeSetFlag != 0 else {
             return nil
         }
         return entry.withUnsafeBytes { try? NumberFields(try parse($0).body)[1] }

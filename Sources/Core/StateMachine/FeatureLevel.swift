@@ -14,7 +14,7 @@
 package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStringConvertible {
     /// The oldest supported level. The numbers are stored and sent, and begin with the one that release 0.5 reports.
     case version05 = 32
-    /// Histories have ids, and the alarm `otherHistory` exists. Scripts see every end of a lease, and have jobs. Logins of
+    /// Lineages have ids, and the alarm `otherHistory` exists. Scripts see every end of a lease, and have jobs. Logins of
     /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it. Databases
     /// can have compressed records. Entries can have a time.
     case version06 = 33

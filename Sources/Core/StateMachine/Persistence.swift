@@ -114,9 +114,9 @@ extension StateMachine {
             changes.append(meta(StateKey.timers, timers.encoded))
             persistence.frozenTimers = timers
         }
-        if history != persistence.frozenHistory {
-            changes.append(meta(StateKey.history, history.encoded))
-            persistence.frozenHistory = history
+        if lineage != persistence.frozenLineage {
+            changes.append(meta(StateKey.history, lineage.encoded))
+            persistence.frozenLineage = lineage
         }
         if termStarts != persistence.frozenTermStarts {
             changes.append(meta(StateKey.termStarts, termStarts.encoded))

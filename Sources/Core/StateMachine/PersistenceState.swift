@@ -16,7 +16,7 @@ struct PersistenceState {
     var frozenConfState: [UInt8] = []
     var frozenFinishedCompactRevision: Int64 = -1
     var frozenImport: ImportState?
-    var frozenHistory = HistoryIdentity()
+    var frozenLineage = Lineage()
     var frozenTermStarts = TermStarts()
     var frozenTimes = RevisionTimes()
     var frozenOrigin: MemberID = 0

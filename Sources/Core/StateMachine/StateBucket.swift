@@ -11,10 +11,10 @@
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
 //   meta             newestCommand                    1 byte: the feature level (FeatureLevel.swift)
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
-//   meta             timers                           Additions/TimerState.swift; absent until a timer has run
-//   meta             history                          History/HistoryIdentity.swift; absent in data from before 0.6
-//   meta             termStarts                       History/TermStarts.swift
-//   meta             times                            History/RevisionTimes.swift; absent below feature level 0.6
+//   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
+//   meta             history                          Lineage/Lineage.swift; absent in data from before 0.6
+//   meta             termStarts                       Lineage/TermStarts.swift
+//   meta             times                            Lineage/RevisionTimes.swift; absent below feature level 0.6
 //   meta             origin                           8 bytes big endian: the member whose database this one descends from
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
 //                                                     4 the lease clock at the last checkpoint, 5 the owner,

@@ -47,7 +47,7 @@ extension StateMachine {
         if let importing { writer.message(16, importing.stored) }
         writer.uint64(17, importedFrom)
         writer.data(18, timers.encoded)
-        writer.data(19, history.encoded)
+        writer.data(19, lineage.encoded)
         writer.data(20, times.encoded)
         return Self.fold(writer.bytes)
     }

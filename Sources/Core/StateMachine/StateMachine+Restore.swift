@@ -33,7 +33,7 @@ extension StateMachine {
         appliedTerm = 0
         confState = []
         forcedMembershipIndex = 0
-        history = HistoryIdentity()
+        lineage = Lineage()
         termStarts = TermStarts()
         times = RevisionTimes()
         origin = 0
@@ -93,17 +93,17 @@ extension StateMachine {
         guard levelNumber <= configuration.supportedFeatureLevel.rawValue else {
             throw .newerData(UnsupportedFeatureLevel(number: levelNumber))
         }
-        // Only this level can raise the revision that a restore owes.
-        featureLevel = max(FeatureLevel(atMost: levelNumber), meta.history.owesRevision ? .version06 : .oldest)
+        // Only this level can raise the revision after a restore.
+        featureLevel = max(FeatureLevel(atMost: levelNumber), meta.lineage.needsRevisionBump ? .version06 : .oldest)
         appliedIndex = meta.appliedIndex
         appliedTerm = meta.appliedTerm
         confState = meta.confState
         forcedMembershipIndex = meta.forcedMembershipIndex
-        history = meta.history
+        lineage = meta.lineage
         // A restore by release 0.5 begins a new log, but keeps the term starts of the old one.
         if meta.termStarts.precede(index: appliedIndex, term: appliedTerm) { termStarts = meta.termStarts }
         origin = meta.origin
-        persistence.frozenHistory = history
+        persistence.frozenLineage = lineage
         persistence.frozenTermStarts = meta.termStarts
         persistence.frozenOrigin = origin
         return meta

@@ -35,8 +35,8 @@ package final class StateMachine {
     package internal(set) var plugins = PluginState()
     /// How far the timers and jobs of plugins have come, and what their scripts have missed.
     package internal(set) var timers = TimerTable()
-    /// Set while a command with additions is carried out.
-    var openAdditions: OpenAdditions?
+    /// Set while a command with a write set is carried out.
+    var openWriteSet: OpenWriteSet?
 
     /// Whether somebody waits for the response to the entry that is being applied.
     var buildsResponse = true
@@ -47,8 +47,8 @@ package final class StateMachine {
     /// The id of the cluster whose data was imported; 0 if there is none.
     package internal(set) var importedFrom: UInt64 = 0
 
-    /// The history that this state belongs to.
-    package var history = HistoryIdentity()
+    /// The lineage that this state belongs to.
+    package var lineage = Lineage()
     package internal(set) var termStarts = TermStarts()
     package internal(set) var times = RevisionTimes()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
@@ -138,9 +138,9 @@ package final class StateMachine {
         if command.activation != plugins.activation { try checkActivation(command) }
         if importing != nil, command.kind.changesClientData { throw .importing }
         let requester = try admit(command)
-        if !command.additions.isEmpty { return try applyWithAdditions(command, requester, now) }
-        if command.requirements.isEmpty { return try carryOut(command, requester, now) }
-        return try applyIfRequirementsHold(command, nil, requester, now)
+        if !command.writeSet.isEmpty { return try applyWithWriteSet(command, requester, now) }
+        if command.preconditions.isEmpty { return try carryOut(command, requester, now) }
+        return try applyIfPreconditionsHold(command, nil, requester, now)
     }
 
     func carryOut(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime) throws(ApplyError)

@@ -17,7 +17,7 @@ package struct StoredMeta: Equatable, Sendable {
     /// Membership changes in log entries up to this index are void; 0 for none. See
     /// `StateKey.forcedMembershipIndex`.
     package var forcedMembershipIndex: UInt64 = 0
-    package var history = HistoryIdentity()
+    package var lineage = Lineage()
     package var termStarts = TermStarts()
     /// See `StateMachine.origin`.
     package var origin: MemberID = 0
@@ -49,7 +49,7 @@ package struct StoredMeta: Equatable, Sendable {
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
         case StateKey.featureLevel: allowsCompression = FeatureLevel(atMost: UInt32(value.first ?? 0)).allowsCompression
-        case StateKey.history: return Self.take(try? HistoryIdentity(value), &history)
+        case StateKey.history: return Self.take(try? Lineage(value), &lineage)
         case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
         case StateKey.origin: return Self.take(StateBytes.number(value).map { MemberID($0) }, &origin)
         default: break
@@ -83,7 +83,7 @@ package struct StoredMeta: Equatable, Sendable {
             meta(
                 StateKey.forcedMembershipIndex,
                 forcedMembershipIndex == 0 ? nil : StateBytes.bigEndian(forcedMembershipIndex)),
-            meta(StateKey.history, history == HistoryIdentity() ? nil : history.encoded),
+            meta(StateKey.history, lineage == Lineage() ? nil : lineage.encoded),
             meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin.rawValue)),
             meta(StateKey.scheduledCompactRevision, revision(scheduledCompactRevision)),
             meta(StateKey.appliedTerm, StateBytes.bigEndian(appliedTerm)),

@@ -27,7 +27,7 @@ package final class SinkDelivery: Sendable {
     /// Whether a crash would lose the lines that wait.
     package let isVolatile: Bool
     private let values = Mutex(State())
-    private let room = Callback<Void>()
+    private let capacityReturned = Callback<Void>()
     private let clearing = Callback<Void>()
 
     package init(name: String, isVolatile: Bool) {
@@ -38,7 +38,7 @@ package final class SinkDelivery: Sendable {
     package var state: State { values.withLock { $0 } }
 
     /// Called on any thread when a full sink has capacity again.
-    package func onRoom(_ call: (@Sendable () -> Void)?) { room.set { call?() } }
+    package func onCapacity(_ call: (@Sendable () -> Void)?) { capacityReturned.set { call?() } }
 
     /// Sets how ``clear()`` drops the lines.
     package func onClear(_ call: @escaping @Sendable () -> Void) { clearing.set(call) }
@@ -47,12 +47,12 @@ package final class SinkDelivery: Sendable {
     package func clear() { if isVolatile { clearing() } }
 
     package func update(_ change: (inout State) -> Void) {
-        let hasRoom = values.withLock { state in
+        let hasCapacity = values.withLock { state in
             let wasFull = state.isFull
             change(&state)
             return wasFull && !state.isFull
         }
-        if hasRoom { room() }
+        if hasCapacity { capacityReturned() }
     }
 }
 

@@ -32,8 +32,8 @@ extension Simulation {
             let isAllowed = (try? auth.permissions(of: user)?.check(command.kind, command.body)) != nil
             let caller = Caller(user: user, revision: isAllowed ? auth.revision : .max)
             let signed = Command.encode(kind: command.kind, body: command.body, caller: caller)
-            if command.requirements.isEmpty { return (signed, caller) }
-            return (Command.requiring([UInt8](command.requirements), for: signed), caller)
+            if command.preconditions.isEmpty { return (signed, caller) }
+            return (Command.requiring([UInt8](command.preconditions), for: signed), caller)
         }
     }
 

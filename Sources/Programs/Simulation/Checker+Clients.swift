@@ -25,7 +25,7 @@ extension Checker {
             "operation \(operation.number) is acknowledged at entry \(index), but was applied at "
                 + "\(String(describing: place(of: operation.number)))")
         acknowledgedIndex = max(acknowledgedIndex, index)
-        if case .add(let key, _, let limit) = operation.kind, result.error == nil || result.error == .requirementNotMet
+        if case .add(let key, _, let limit) = operation.kind, result.error == nil || result.error == .preconditionNotMet
         {
             checkLimit(operation, key, limit, result)
         }
@@ -120,7 +120,7 @@ extension Checker {
         case (.revoke(let lease), .leaseNotFound):
             isPossible = leases[lease]?.endedAt != nil || leases[lease]?.ttlSeconds ?? 0 == 0
         // These rejections were checked when the commands were applied.
-        case (.add, .requirementNotMet), (_, .permissionDenied), (_, .userNameEmpty), (_, .sessionEnded), (.users, _):
+        case (.add, .preconditionNotMet), (_, .permissionDenied), (_, .userNameEmpty), (_, .sessionEnded), (.users, _):
             isPossible = true
         case (_, .pluginsChanged), (.plugins, _), (.script, .conflict), (.script, .timerStepTaken): isPossible = true
         case (.compact, .compacted), (.compact, .futureRevision): isPossible = true

@@ -9,9 +9,9 @@ extension Simulation {
     func evict(_ member: SimulatedMember, _ process: MemberProcess, as fate: SimulatedMember.Fate) {
         let replica = process.replica
         let isEmpty = replica.lastIndex == 0 && replica.machine.appliedIndex == 0
-        let history = replica.isDamaged ? nil : isEmpty ? HistorySummary() : replica.historySummary
+        let lineage = replica.isDamaged ? nil : isEmpty ? LineageSummary() : replica.lineageSummary
         member.remains = Remains(
-            clusterID: process.clusterID, history: history, appliedIndex: replica.machine.appliedIndex,
+            clusterID: process.clusterID, lineage: lineage, appliedIndex: replica.machine.appliedIndex,
             past: past(of: process))
         member.fate = fate
         stop(member, losesPower: false)
@@ -21,7 +21,7 @@ extension Simulation {
     func giveUpDirectory(of member: SimulatedMember) {
         let state = member.backend.state
         member.remains = Remains(
-            clusterID: member.clusterID, history: nil, appliedIndex: state.appliedIndex, past: Past(state))
+            clusterID: member.clusterID, lineage: nil, appliedIndex: state.appliedIndex, past: Past(state))
         member.fate = .lost
     }
 
@@ -43,7 +43,7 @@ extension Simulation {
         guard let present = pod.former.take() else { return }
         let earlier = pod.setAside.last
         switch SetAside(
-            present: present.history, earlier: earlier?.clusterID == present.clusterID ? earlier?.history : nil)
+            present: present.lineage, earlier: earlier?.clusterID == present.clusterID ? earlier?.lineage : nil)
         {
         case .discard:
             marks.add(.emptyCopyDiscarded)

@@ -38,7 +38,7 @@ extension Simulation {
             hello.handshake = nextHandshake
             process.undecided[nextHandshake] = PeerRun(id: from, run: run)
             nextHandshake += 1
-            link.owesHello = false
+            link.needsHello = false
             return post(.receivedHello(hello), to: acceptor)
         }
         post(.receivedHello(hello), to: acceptor)
@@ -104,7 +104,7 @@ extension Simulation {
         case .saveMembership(let membership): save(member) { try process.membership.save(membership) }
         case .sendHelloAs:
             for link in process.links {
-                link.owesHello = true
+                link.needsHello = true
                 resendHello(on: link, member, process)
             }
         case .response(let handshake, let rejection):

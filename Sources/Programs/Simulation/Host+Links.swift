@@ -66,12 +66,12 @@ extension Simulation {
         post(.unreachable(link.peer), to: member)
     }
 
-    /// Sends the Hello that an open connection owes. It arrives before any later message.
+    /// Sends the pending Hello of an open connection. It arrives before any later message.
     func resendHello(on link: SimulatedLink, _ member: SimulatedMember, _ process: MemberProcess) {
-        guard link.owesHello, let run = link.run, let (acceptor, _) = self.process(link.peer, run),
+        guard link.needsHello, let run = link.run, let (acceptor, _) = self.process(link.peer, run),
             !network.isCut(from: member.address, to: acceptor.address)
         else { return }
-        link.owesHello = false
+        link.needsHello = false
         post(.receivedHello(hello(of: member, process)), to: acceptor)
     }
 

@@ -11,9 +11,9 @@ package enum Mark: Int, CaseIterable, Sendable {
     case jointMembership, snapshotInstalled, snapshotUnused, tornWriteCut, logRepaired, logRepairWaits, databaseRepaired
     case haltedMemberLeads, haltedMemberFollowsChange, stalledLeaderResigns, stalled, lostQuorum
     // Data directories.
-    case toldOfRemoval, removedByRival, emptiedDirectory, outdatedDirectory, outgrownDirectory, clonedDirectory
+    case toldOfRemoval, removedByDivergedPeer, emptiedDirectory, outdatedDirectory, outgrownDirectory, clonedDirectory
     case stoppedBeforeJoining, emptyCopyDiscarded, earlierCopyReplaced, bothCopiesKept
-    // Histories.
+    // Lineages.
     case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherHistoryAlarm,
         revisionRaised
     // Releases.
@@ -41,7 +41,7 @@ package struct MarkCounts: Sendable {
 extension MarkCounts {
     /// Some branches differ only in their messages. If one is reworded, its mark is reported as never reached.
     private static let phrases: [(String, Mark)] = [
-        ("permanently removed", .removedByRival), ("and this one is empty", .emptiedDirectory),
+        ("permanently removed", .removedByDivergedPeer), ("and this one is empty", .emptiedDirectory),
         ("on its disk, but its log ends", .outdatedDirectory), ("when this member was alone", .outgrownDirectory),
         ("has committed other entries", .otherEntries), ("has another entry at index", .otherEntryInRaft),
         ("a backup was restored or", .forkMet), ("has other data than the cluster", .outvoted),
@@ -63,8 +63,8 @@ extension MarkCounts {
         if effects.restoredRevision != nil, effects.applied.contains(where: { $0.kind == .beginHistory }) {
             add(.revisionRaised)
         }
-        for case .sendHelloAs(let info) in effects.handshakes where info.standing.concession != .none {
-            add(info.standing.concession == .direct ? .conceded : .concessionRelayed)
+        for case .sendHelloAs(let info) in effects.handshakes where info.precedence.concession != .none {
+            add(info.precedence.concession == .direct ? .conceded : .concessionRelayed)
         }
         guard effects.softState?.role == .leader, replica.isRepairing else { return }
         add(.haltedMemberLeads)

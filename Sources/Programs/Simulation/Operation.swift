@@ -12,7 +12,7 @@ import MoonraftStateMachine
 struct Operation {
     enum Kind {
         case put(key: [UInt8], value: [UInt8], lease: Int64)
-        /// Writes the key with the requirement that there are then at most `limit` keys.
+        /// Writes the key with the precondition that there are then at most `limit` keys.
         case add(key: [UInt8], value: [UInt8], limit: Int)
         case delete(key: [UInt8])
         /// Writes the key if it was last changed at `expected` (0: it does not exist); otherwise reads it.
@@ -94,7 +94,7 @@ extension Operation.Kind {
         case .add(let key, let value, let limit):
             let put = Self.put(key: key, value: value, lease: 0).command(number)
             let few = Condition(.keysAtMost, key: [0], rangeEnd: [0], limit: Int64(limit))
-            return put.map { Command.requiring(Requirement.encode([Requirement([few])]), for: $0) }
+            return put.map { Command.requiring(Precondition.encode([Precondition([few])]), for: $0) }
         case .delete(let key):
             var writer = ByteWriter()
             writer.data(1, key)

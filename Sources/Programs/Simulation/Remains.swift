@@ -5,7 +5,7 @@ import MoonraftStateMachine
 struct Remains {
     var clusterID: UInt64
     /// What the member has recorded about it; nil if it is damaged or unusable.
-    var history: HistorySummary?
+    var lineage: LineageSummary?
     /// What it really holds.
     var appliedIndex: LogIndex
     var past: Past

@@ -20,15 +20,15 @@ enum ScriptWrite {
     static func text(_ number: some BinaryInteger) -> [UInt8] { Array(String(number).utf8) }
 
     var command: [UInt8] {
-        var additions = Additions()
+        var writeSet = PluginWriteSet()
         var txn = ByteWriter()
         switch self {
         case .count(let value, let revision):
             let next = Self.text(value + 1)
             let read: TrackedRead.Expectation =
                 revision.map { .unchanged(keys: value == 0 ? 0 : 1, since: $0) } ?? .value(Self.text(value))
-            additions.reads = [TrackedRead(Self.counter, [], read)]
-            additions.writes = [
+            writeSet.reads = [TrackedRead(Self.counter, [], read)]
+            writeSet.writes = [
                 AddedWrite(author: "plugin", path: "success.0", key: Self.mirror, value: next),
                 AddedWrite(author: "plugin", path: "failure.0", key: Self.never, value: next),
             ]
@@ -43,9 +43,9 @@ enum ScriptWrite {
         case .tick(let sequence):
             var state = TimerState()
             state.sequence = sequence
-            additions.timer = TimerStep(timer: Self.timer, state: state)
-            additions.writes = [AddedWrite(author: "plugin", key: Self.ticks, value: Self.text(sequence))]
+            writeSet.timer = TimerStep(timer: Self.timer, state: state)
+            writeSet.writes = [AddedWrite(author: "plugin", key: Self.ticks, value: Self.text(sequence))]
         }
-        return Command.adding(additions.encoded, to: Command.encode(kind: .txn, origin: .plugin, body: txn.bytes))
+        return Command.adding(writeSet.encoded, to: Command.encode(kind: .txn, origin: .plugin, body: txn.bytes))
     }
 }

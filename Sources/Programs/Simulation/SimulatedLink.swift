@@ -12,7 +12,7 @@ final class SimulatedLink {
     /// When the peer last responded to a ping.
     var heardAt: Nanoseconds = 0
     /// Whether the dialler's Hello has changed since it was last sent.
-    var owesHello = false
+    var needsHello = false
 
     init(peer: MemberID) { self.peer = peer }
 }

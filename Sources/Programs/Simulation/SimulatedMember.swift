@@ -77,7 +77,7 @@ final class MemberProcess {
     var confState: ConfState
     /// The term in which it is the leader; 0 when it is not.
     var leadsTerm: Term = 0
-    /// Whether another history served in place of this one at the end of the last turn.
+    /// Whether another lineage served in place of this one at the end of the last turn.
     var hasConceded = false
     /// Whether it is an old sole voter that has reached a member of its grown cluster at its start.
     var isOutgrown = false

@@ -67,7 +67,7 @@ package final class Simulation {
     let mistake: Mistake?
     /// Holds the failure of the run.
     let checker = Checker()
-    /// The checker, as long as there must be a single history.
+    /// The checker, as long as there must be a single lineage.
     var strict: Checker?
     var ledger = Ledger()
     var marks = MarkCounts()
@@ -93,8 +93,8 @@ package final class Simulation {
     let usesUsers: Bool
     /// Whether the cluster has plugins in this run.
     let usesPlugins: Bool
-    /// Whether some commands have requirements.
-    var usesRequirements: Bool { mistake == nil && seed % 4 == 3 }
+    /// Whether some commands have preconditions.
+    var usesPreconditions: Bool { mistake == nil && seed % 4 == 3 }
     /// Whether scripts add writes, and timers run.
     var usesScripts: Bool { mistake == nil && seed % 4 == 2 }
     /// How many changes of users and roles the administrator has asked for.

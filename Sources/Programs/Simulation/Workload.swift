@@ -81,7 +81,7 @@ extension Simulation {
         switch workRandom.below(100) {
         case 0..<34:
             let lease = !liveLeases.isEmpty && workRandom.chance(250) ? workRandom.pick(liveLeases) : 0
-            if usesRequirements && nextOperation.isMultiple(of: 2) {
+            if usesPreconditions && nextOperation.isMultiple(of: 2) {
                 return .add(key: key(), value: value, limit: knobs.keys / 2)
             }
             return .put(key: key(), value: value, lease: lease)

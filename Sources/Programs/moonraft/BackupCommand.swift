@@ -55,7 +55,7 @@ struct ArchiveOptions: ParsableArguments {
         let beside = URL(fileURLWithPath: options.node.dataDirectory).standardized.deletingLastPathComponent().path
         options.scratchParent = reading?.scratchDir ?? (makesDataDirectory && access(beside, W_OK) == 0 ? beside : nil)
         options.identities = try reading?.identities() ?? []
-        options.history = try history.map { text in
+        options.timelineID = try history.map { text in
             guard let id = UInt32(text, radix: 16) else {
                 throw ConfigurationError(message: "--history takes an id that `moonraft backup list` shows")
             }
@@ -113,7 +113,7 @@ struct BackupListCommand: ParsableCommand {
         for timeline in timelines {
             rows += timeline.windows.map { window in
                 let ends = [window.start, window.end].flatMap { ["\(RestorePoint.time($0.time))", "r\($0.revision)"] }
-                return [timeline.history.hexadecimal] + ends + ["\(window.bases.count)"]
+                return [timeline.id.hexadecimal] + ends + ["\(window.bases.count)"]
             }
         }
         let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
@@ -123,7 +123,7 @@ struct BackupListCommand: ParsableCommand {
         }
         for timeline in timelines where timeline.endsWithoutBase {
             warn(
-                "warning: history \(timeline.history.hexadecimal) has changes up to r\(timeline.newest.revision) that "
+                "warning: history \(timeline.id.hexadecimal) has changes up to r\(timeline.newest.revision) that "
                     + "follow a gap. They cannot be restored until a member has made a new base backup")
         }
     }

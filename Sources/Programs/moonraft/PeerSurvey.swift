@@ -1,5 +1,5 @@
 // Asks the peers that the settings name what they know. A sole voter dials nobody, so it would not notice that its data
-// directory is an old copy, or that its cluster runs beside another history.
+// directory is an old copy, or that its cluster runs beside another lineage.
 
 import MoonraftBase
 import MoonraftNode
@@ -11,7 +11,7 @@ import NIOCore
 
 /// Used by the main thread. The responses reach the replica like Hello messages.
 final class PeerSurvey {
-    /// A third of the time for which the replica remembers another history.
+    /// A third of the time for which the replica remembers another lineage.
     private static let interval: Duration = .seconds(3)
 
     private let node: Node
@@ -52,12 +52,13 @@ final class PeerSurvey {
         let wanted = settings.cluster.wantedMembers
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
         // The other side stops dialling this member once it has removed it.
-        let rivals = node.status.serving == .otherHistory ? node.status.availability.rivalURLs.withLock { $0 } : []
+        let divergedPeers =
+            node.status.serving == .otherHistory ? node.status.availability.divergedPeerURLs.withLock { $0 } : []
         // A spare, or an address in a list of initial members that nobody maintains, may belong to an unrelated cluster.
-        let trusted = wanted == nil ? rivals : named + rivals
+        let trusted = wanted == nil ? divergedPeers : named + divergedPeers
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
         let own = identity.peerURLs + node.options.ownPeerURLs
-        let urls = Set(named + rivals + spares).subtracting(own + members).sorted()
+        let urls = Set(named + divergedPeers + spares).subtracting(own + members).sorted()
         return requester.survey(urls, as: identity).map { [node] responses in
             for response in responses {
                 var hello = response.hello

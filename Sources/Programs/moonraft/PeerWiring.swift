@@ -79,8 +79,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
         current?.setPlugins(plugins.fingerprints)
     }
 
-    /// The history of this member's data; nil while it has none.
-    var history: HistoryIdentity? { peerInfo.withLock { $0.history?.identity } }
+    /// The lineage of this member's data; nil while it has none.
+    var lineage: Lineage? { peerInfo.withLock { $0.lineage?.identity } }
 
     var loop: any EventLoop { group.next() }
 

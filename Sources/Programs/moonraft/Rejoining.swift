@@ -50,8 +50,8 @@ enum Rejoining {
     {
         try ForceRequest(loaded, logger).useUp()
         switch rejoin {
-        case .removed(let cluster, let history):
-            try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: cluster, history: history)
+        case .removed(let cluster, let lineage):
+            try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: cluster, lineage: lineage)
         case .unusable(let cluster, let reason): setenv(variable, "\(cluster.hexadecimal) \(reason)", 1)
         }
         // LMDB leaves its file open across exec, which would keep the space of the deleted database.

@@ -70,9 +70,9 @@ final class RunningNode {
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
         let tracing = try TracingOptions(loaded) { logger.warning("\($0)") }
-        let marks = MarkLog(startedAt: secondsSince1970())
+        let annotations = AnnotationLog(startedAt: secondsSince1970())
         let report: LogEventHandler = { event in
-            marks.note(event, at: secondsSince1970())
+            annotations.note(event, at: secondsSince1970())
             eventLogger.report(event)
         }
         node = try Node(options: options, report: report, fatal: fatal)
@@ -99,7 +99,7 @@ final class RunningNode {
         serving.droppedLogLines = { output.droppedRecords }
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
-        serving.diagnosis = DiagnosisOptions(settings, marks: marks) { wiring.lookup().members }
+        serving.diagnosis = DiagnosisOptions(settings, annotations: annotations) { wiring.lookup().members }
         serving.traces = traces
         if let backups { serving.backupState = { backups.consoleState } }
         serving.otherMetrics = { [tls, peerTLS, backups, traces] out in
@@ -194,7 +194,7 @@ final class RunningNode {
             ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
         }
         survey?.repeatIfNeeded(
-            watch.loaded.configuration, isForced: peers.history?.cause == .force,
+            watch.loaded.configuration, isForced: peers.lineage?.cause == .force,
             members: peers.lookup().members.flatMap(\.peerURLs))
         reloader.followVolumes()
         users?.follow { server.waitUntilCaughtUp(seconds: 1) }
@@ -253,8 +253,8 @@ final class RunningNode {
                 "name": "\(settings.member.name)",
                 "member": "\(node.memberID)",
                 "cluster": "\(node.clusterID.hexadecimal)",
-                "history": "\((peers.history?.id ?? 0).hexadecimal)",
-                "parent-history": "\(peers.history?.ancestors.first.map { $0.hexadecimal } ?? "none")",
+                "history": "\((peers.lineage?.id ?? 0).hexadecimal)",
+                "parent-history": "\(peers.lineage?.ancestors.first.map { $0.hexadecimal } ?? "none")",
                 "leader": "\(leader)",
                 "term": "\(node.status.term.load(ordering: .relaxed))",
                 "clients": "\(settings.clients.listen.map(\.description).joined(separator: ","))",
@@ -289,11 +289,11 @@ final class RunningNode {
     /// Closes connections gracefully, then stops the node. Afterwards everything applied is durable.
     ///
     /// - Returns: what the data directory holds; nil if it is damaged.
-    func stop() throws -> HistorySummary? {
+    func stop() throws -> LineageSummary? {
         try server.drain()
         backups?.stop()
         tls?.stop()
-        let history = node.stop()
+        let lineage = node.stop()
         survey = nil
         peers.close()
         peerTLS.stop()
@@ -301,7 +301,7 @@ final class RunningNode {
         policy.stop()
         try server.stop()
         traces?.stop()
-        return history
+        return lineage
     }
 }
 

@@ -97,13 +97,13 @@ struct ServeCommand: ParsableCommand {
         let waitsAgain = number == nil && settings.cluster.isManaged
         if !waitsAgain { manager.report(.stopping) }
         running.waitUntilDispensable(&watch, signals)
-        let history = try running.stop()
+        let lineage = try running.stop()
         eventLogger.finish(atMost: 1_000)
-        if waitsAgain { try Rejoining.restart(.removed(running.clusterID, history: history), loaded, logger) }
+        if waitsAgain { try Rejoining.restart(.removed(running.clusterID, lineage: lineage), loaded, logger) }
         logger.info("stopped")
         guard let reason = running.eviction else { return }
         guard settings.cluster.isManaged else { throw Evicted(description: reason) }
-        try RemovedMember.mark(in: settings.member.dataDirectory, clusterID: running.clusterID, history: history)
+        try RemovedMember.mark(in: settings.member.dataDirectory, clusterID: running.clusterID, lineage: lineage)
     }
 
     /// Does the work of the main thread while the member runs.

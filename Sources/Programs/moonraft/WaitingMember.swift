@@ -130,8 +130,8 @@ final class WaitingMember: Sendable {
                 logger.info(
                     "joining the cluster as a learner", metadata: ["cluster": "\(clusterID.hexadecimal)"])
                 return .formed(.learner(clusterID: clusterID, memberID: identity.memberID, members: members))
-            case .wait(let obstacle):
-                let reason = "\(obstacle)"
+            case .wait(let waitReason):
+                let reason = "\(waitReason)"
                 let now = Instant.now
                 let isNew = status.withLock { exchange(&$0, with: reason) } != reason
                 if isNew || now - reportedAt > Self.reminderInterval {

@@ -61,7 +61,7 @@ final class APILoop {
             }
         }
         hub.subscribe()
-        queues.followers.subscribe()
+        queues.subscribers.subscribe()
     }
 
     func services() -> LoopServices {

@@ -113,7 +113,7 @@ package final class APIServer: Sendable {
         collector.loops.withLock { $0 = loops }
     }
 
-    /// Begins to record the member's figures and load. Call it once the node has started.
+    /// Begins to record the member's statistics and load. Call it once the node has started.
     package func startMonitor() { monitor.start() }
 
     /// Receivers of the replica's responses, one for each event loop.

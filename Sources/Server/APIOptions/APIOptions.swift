@@ -38,7 +38,7 @@ package struct APIOptions: Sendable {
     package var maxBuiltResponseBytes = 256 << 20
     /// The largest `SharedWindow`.
     package var maxProposalWindowBytes = 32 << 20
-    /// While more bytes wait for the database, only the assured writes of each client are proposed.
+    /// While more bytes wait for the database, only writes within the reserved capacity of their client are proposed.
     package var maxBacklogBytes = 32 << 20
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000

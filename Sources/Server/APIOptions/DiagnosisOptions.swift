@@ -4,7 +4,7 @@ import MoonraftThreads
 
 /// What a member's diagnosis needs beyond its metrics.
 package struct DiagnosisOptions: Sendable {
-    package var marks = MarkLog(startedAt: secondsSince1970())
+    package var annotations = AnnotationLog(startedAt: secondsSince1970())
     /// Those that follow from the settings.
     package var facts = MemberSample.Facts()
     /// As text, by key.

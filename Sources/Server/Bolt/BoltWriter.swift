@@ -39,7 +39,7 @@ package struct BoltWriter {
     /// Adds a pair to the current bucket of a writer without an output.
     package mutating func measure(key: UnsafeRawBufferPointer, valueBytes: Int) throws(DiskError) {
         precondition(output == nil, "a value is missing")
-        if !leaf.hasRoom(for: key.count + valueBytes) { try writeLeaf() }
+        if !leaf.hasCapacity(for: key.count + valueBytes) { try writeLeaf() }
         leaf.add(key, UnsafeRawBufferPointer(start: nil, count: 0), flags: 0)
         leaf.omittedBytes += valueBytes
     }
@@ -101,7 +101,7 @@ package struct BoltWriter {
     private mutating func put(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, flags: UInt32
     ) throws(DiskError) {
-        if !leaf.hasRoom(for: key.count + value.count) { try writeLeaf() }
+        if !leaf.hasCapacity(for: key.count + value.count) { try writeLeaf() }
         leaf.add(key, value, flags: flags)
     }
 
@@ -114,7 +114,7 @@ package struct BoltWriter {
     private mutating func addBranch(_ key: [UInt8], to page: UInt64, level: Int) throws(DiskError) {
         if level == branches.count { branches.append(Node(BoltFormat.branch)) }
         // bbolt needs at least two elements on a branch page.
-        if branches[level].count >= 2, !branches[level].hasRoom(for: key.count) { try writeBranch(level) }
+        if branches[level].count >= 2, !branches[level].hasCapacity(for: key.count) { try writeBranch(level) }
         branches[level].add(key, page: page)
     }
 
@@ -174,7 +174,7 @@ private struct Node {
     var firstKey: [UInt8] { [UInt8](data.prefix(Int(heads.first?.keyBytes ?? 0))) }
 
     /// Whether another element fits. An element that is longer than a page gets pages of its own.
-    func hasRoom(for bytes: Int) -> Bool {
+    func hasCapacity(for bytes: Int) -> Bool {
         count == 0 || usedBytes + BoltFormat.elementBytes + bytes <= BoltWriter.pageBytes
     }
 

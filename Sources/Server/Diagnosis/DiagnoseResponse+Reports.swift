@@ -5,7 +5,7 @@ import MoonraftAdminWire
 
 extension Moonraftpb_DiagnoseResponse {
     /// Members learn of an event at slightly different times.
-    private static let sameMarkSeconds: UInt64 = 10
+    private static let sameAnnotationSeconds: UInt64 = 10
     private static let checks = Topic.all.flatMap(\.checks)
 
     /// - Parameter reports: one for each member, with its name, and with its problem if it has sent none.
@@ -24,7 +24,7 @@ extension Moonraftpb_DiagnoseResponse {
             }
         }
         observations.watchers = Array(watchers.sorted { $0.behind > $1.behind }.prefix(MemberRecord.maxWatchers))
-        observations.marks = Self.marks(reports)
+        observations.marks = Self.annotations(reports)
     }
 
     /// Removes the names of keys and prefixes. A response never has values.
@@ -105,20 +105,23 @@ extension Moonraftpb_DiagnoseResponse {
         return sum.message(limit: MemberRecord.reportedRows)
     }
 
-    private static func marks(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Mark] {
-        let each = reports.flatMap { report in report.observations.marks.map { (mark: $0, member: report.member.name) }
+    private static func annotations(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Mark] {
+        let each = reports.flatMap { report in
+            report.observations.marks.map { (annotation: $0, member: report.member.name) }
         }
-        var marks: [Moonraftpb_Mark] = []
+        var annotations: [Moonraftpb_Mark] = []
         var latest: [String: Int] = [:]
-        for (mark, member) in each.sorted(by: { $0.mark.time < $1.mark.time }) {
-            if let index = latest[mark.text], (mark.time &- marks[index].time).magnitude <= sameMarkSeconds {
-                if !marks[index].members.contains(member) { marks[index].members.append(member) }
+        for (annotation, member) in each.sorted(by: { $0.annotation.time < $1.annotation.time }) {
+            if let index = latest[annotation.text],
+                (annotation.time &- annotations[index].time).magnitude <= sameAnnotationSeconds
+            {
+                if !annotations[index].members.contains(member) { annotations[index].members.append(member) }
             } else {
-                latest[mark.text] = marks.count
-                marks.append(mark)
-                marks[marks.count - 1].members = [member]
+                latest[annotation.text] = annotations.count
+                annotations.append(annotation)
+                annotations[annotations.count - 1].members = [member]
             }
         }
-        return marks
+        return annotations
     }
 }

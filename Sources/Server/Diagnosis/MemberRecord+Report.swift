@@ -37,10 +37,10 @@ extension MemberRecord {
         report.observations.hour = load.hour.message(limit: Self.reportedRows)
         report.observations.watchers = watchers
         guard historySeconds > 0 else { return report }
-        let (points, step) = figures.points(last: historySeconds, until: time)
+        let (points, step) = statistics.points(last: historySeconds, until: time)
         report.member.history = points
         report.member.historyStepSeconds = UInt32(step)
-        report.observations.marks = marks.all.filter { $0.time > time - historySeconds }
+        report.observations.marks = annotations.all.filter { $0.time > time - historySeconds }
         return report
     }
 }

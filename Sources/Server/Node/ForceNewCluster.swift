@@ -1,9 +1,9 @@
 // `--force-new-cluster`: one member continues alone with its own data after the others are lost permanently (etcd
 // server/etcdserver/bootstrap.go).
 //
-// The member keeps its data, its id and the cluster's id, but begins a new history. It becomes the only voter. The other members count as
-// removed, so none of them can rejoin. One backend transaction makes this change in the closed data directory,
-// before the node is opened; after a crash it is therefore done completely or not at all.
+// The member keeps its data, its id and the cluster's id, but begins a new lineage. It becomes the only voter. The
+// other members count as removed, so none of them can rejoin. One backend transaction makes this change in the closed
+// data directory, before the node is opened; after a crash it is therefore done completely or not at all.
 //
 // Log entries above the applied index stay. The old leader may have acknowledged some of them. A follower cannot
 // tell which, because its commit index lags, so the sole voter commits all of them again. (etcd drops the entries

@@ -233,7 +233,7 @@ package final class Node: Sendable {
     package func setWantedMembers(_ wanted: WantedMembers?) { mailbox.post(.wantedMembers(wanted)) }
 
     /// Sets the keys whose end scripts must see. `status.expiryHandler` gets the expired leases that have such keys.
-    package func follow(_ keys: [FollowedKeys]) { mailbox.post(.followedKeys(keys)) }
+    package func subscribe(to keys: [KeySubscription]) { mailbox.post(.keySubscriptions(keys)) }
 
     /// Tells the other members that this one will stop. `status.mayStop` says when they can do without it.
     package func announceStop() { mailbox.post(.announceStop) }
@@ -243,7 +243,7 @@ package final class Node: Sendable {
     ///
     /// - Returns: what the data directory holds now; nil if it is damaged.
     @discardableResult
-    package func stop() -> HistorySummary? {
+    package func stop() -> LineageSummary? {
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
         checkpoints.stop()
@@ -253,7 +253,7 @@ package final class Node: Sendable {
         writer.stop()
         let isDamaged = status.isDamaged.load(ordering: .relaxed)
         disk.close(isDamaged: isDamaged)
-        return isDamaged ? nil : disk.history
+        return isDamaged ? nil : disk.lineage
     }
 
     // MARK: Input from the transport
@@ -459,9 +459,9 @@ private final class OpenDirectory: @unchecked Sendable {
 
     var damagedDatabases: DamagedDatabases { DamagedDatabases(directory) }
 
-    var history: HistorySummary {
+    var lineage: LineageSummary {
         owner.assertCurrent()
-        return replica.historySummary ?? HistorySummary()
+        return replica.lineageSummary ?? LineageSummary()
     }
 
     /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.

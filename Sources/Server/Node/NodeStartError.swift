@@ -8,8 +8,8 @@ import MoonraftStorage
 package struct NodeStartError: Error, CustomStringConvertible {
     /// Why a member can come back only under a new id. Each case holds the id of its cluster.
     package enum Rejoin: Sendable {
-        /// The member was removed, or never finished joining. `history` is nil if its data is damaged.
-        case removed(UInt64, history: HistorySummary?)
+        /// The member was removed, or never finished joining. `lineage` is nil if its data is damaged.
+        case removed(UInt64, lineage: LineageSummary?)
         /// The data directory is damaged, or belongs to another member. The operator may still mend it.
         case unusable(UInt64, reason: String)
     }

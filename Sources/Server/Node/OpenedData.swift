@@ -70,7 +70,7 @@ struct OpenedData {
                     \(recovered.wal.metadata.memberID); remove "\(options.dataDirectory)" and add the member again
                     """,
                 rejoin: .removed(
-                    clusterID, history: recovered.replica.isDamaged ? nil : recovered.replica.historySummary))
+                    clusterID, lineage: recovered.replica.isDamaged ? nil : recovered.replica.lineageSummary))
         }
     }
 
@@ -87,7 +87,7 @@ struct OpenedData {
             let isEmpty = recovered.replica.lastIndex == 0 && !recovered.replica.isDamaged
             throw NodeStartError(
                 description: "this member stopped before it had joined",
-                rejoin: .removed(clusterID, history: isEmpty ? HistorySummary() : nil))
+                rejoin: .removed(clusterID, lineage: isEmpty ? LineageSummary() : nil))
         }
         guard let lookup = options.lookup else { return [] }
         let response = try lookup()

@@ -8,8 +8,8 @@ import MoonraftStateMachine
 /// writes, so it is set aside and not deleted when the same cluster admits the process again.
 package struct RemovedMember {
     private static let markerName = "removed"
-    /// Holds the `HistorySummary` of a member that was intact when it was removed.
-    private static let historyName = "removed-history"
+    /// Holds the `LineageSummary` of a member that was intact when it was removed.
+    private static let lineageName = "removed-history"
     private static let asideName = "member.removed"
 
     private let disk = PosixDisk()
@@ -24,9 +24,9 @@ package struct RemovedMember {
 
     /// Marks the member of a data directory as removed.
     ///
-    /// - Parameter history: what the directory holds; nil if it is damaged.
-    package static func mark(in root: String, clusterID: UInt64, history: HistorySummary?) throws(DiskError) {
-        if let history { try file(historyName, in: root + "/member").replace(with: history.encoded) }
+    /// - Parameter lineage: what the directory holds; nil if it is damaged.
+    package static func mark(in root: String, clusterID: UInt64, lineage: LineageSummary?) throws(DiskError) {
+        if let lineage { try file(lineageName, in: root + "/member").replace(with: lineage.encoded) }
         try file(markerName, in: root + "/member").replace(with: Array(clusterID.hexadecimal.utf8))
     }
 
@@ -44,7 +44,7 @@ package struct RemovedMember {
         let path = directory.root + "/" + Self.asideName
         let isSameCluster = Self.clusterID(in: path) == clusterID()
         let decision = SetAside(
-            present: Self.history(in: directory.member), earlier: isSameCluster ? Self.history(in: path) : nil)
+            present: Self.lineage(in: directory.member), earlier: isSameCluster ? Self.lineage(in: path) : nil)
         let forced = DataDirectory.forcedMarker(in: directory.root)
         let wasForced = FileManager.default.fileExists(atPath: forced)
         // What is to be deleted gets this name first, so a crash cannot leave a part of it under a name that counts.
@@ -66,7 +66,7 @@ package struct RemovedMember {
     /// Makes the data count again.
     func unmark() throws(DiskError) {
         let names = try disk.list(directory.member)
-        for name in [Self.historyName, Self.markerName] where names.contains(name) {
+        for name in [Self.lineageName, Self.markerName] where names.contains(name) {
             try disk.remove(directory.member + "/" + name)
         }
         try disk.synchronizeDirectory(directory.member)
@@ -87,7 +87,7 @@ package struct RemovedMember {
         (try? file(markerName, in: member).read()).flatMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) }
     }
 
-    private static func history(in member: String) -> HistorySummary? {
-        (try? file(historyName, in: member).read())?.withUnsafeBytes { try? HistorySummary($0) }
+    private static func lineage(in member: String) -> LineageSummary? {
+        (try? file(lineageName, in: member).read())?.withUnsafeBytes { try? LineageSummary($0) }
     }
 }

@@ -120,7 +120,7 @@ package final class PluginThread: Sendable {
     /// Builds the VMs of a set on the calling thread, so that no request waits for their `init`.
     func prepare(_ set: PluginSet) throws(PluginError) -> Handover<EventHooks> {
         let jobs = jobs
-        return Handover(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
+        return Handover(try EventHooks(preparing: set, onSinkCapacity: { _ = jobs.offer(.events, urgent: false) }))
     }
 
     /// Returns false if the thread is stalled. The records that wait for it are then lost.

@@ -90,7 +90,7 @@ package final class PolicyEngine: Sendable {
         } catch {
             logger.warning("the ages of keys start anew", metadata: ["reason": "\(error)"])
         }
-        node.follow(holder.current.followedKeys)
+        node.subscribe(to: holder.current.keySubscriptions)
         try thread.start(holder.current)
         try worker.start(holder.current, node, times)
         // Request hooks depend on both, so a stalled disk must not stop them.
@@ -202,7 +202,7 @@ package final class PolicyEngine: Sendable {
         let isInUse = holder.replace(loaded.previous, by: loaded.set) {
             first()
             spareChains.withLock { $0 = loaded.chains }
-            node.follow(loaded.set.followedKeys)
+            node.subscribe(to: loaded.set.keySubscriptions)
         }
         guard isInUse else { return false }
         worker.replace(loaded.set)

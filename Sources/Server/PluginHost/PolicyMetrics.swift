@@ -74,12 +74,12 @@ enum PolicyMetrics {
 
     /// The metrics of the replicated state. They are the same on all members.
     private static func appendRuns(_ set: PluginSet, _ timers: TimerTable, to out: inout Exposition) {
-        let followers = set.followedKeys.map(\.plugin)
-        if !followers.isEmpty {
+        let subscribers = set.keySubscriptions.map(\.plugin)
+        if !subscribers.isEmpty {
             let name = "moonraft_plugin_missed_ends"
             out.family(
                 name, .gauge, "How often keys have ended without the plugin's writes since a job last repaired that.")
-            for id in followers { out.sample(name, labels: [("plugin", id)], Double(timers.missed[id]?.count ?? 0)) }
+            for id in subscribers { out.sample(name, labels: [("plugin", id)], Double(timers.missed[id]?.count ?? 0)) }
         }
         let jobs = set.plugins.flatMap { plugin in plugin.jobs.keys.sorted().map { (plugin: plugin.id, name: $0) } }
         if jobs.isEmpty { return }

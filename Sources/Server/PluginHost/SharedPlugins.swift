@@ -209,9 +209,10 @@ package final class SharedPlugins: Sendable {
                         missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
                 }
                 // Leases still expire. Their keys must not end unreported.
-                let own = engine.holder.current.followedKeys
-                owner.node.follow(
-                    own + (missing?.followedKeys ?? []).filter { new in !own.contains { $0.plugin == new.plugin } })
+                let own = engine.holder.current.keySubscriptions
+                owner.node.subscribe(
+                    to: own
+                        + (missing?.keySubscriptions ?? []).filter { new in !own.contains { $0.plugin == new.plugin } })
                 if problem == "\(error)" { return }
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are rejected",

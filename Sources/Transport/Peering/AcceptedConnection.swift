@@ -167,7 +167,7 @@ final class AcceptedConnection: PeerConnectionOwner {
                 return admitIfResolved(hello, connection, otherwise: error)
             }
             if [.unknownMember, .clusterMismatch, .removed].contains(error.code) {
-                // A member that joined later, or one of another history, may know whether this member is still valid.
+                // A member that joined later, or one of another lineage, may know whether this member is still valid.
                 var stranger = hello.forReplica()
                 stranger.isOfOtherCluster = error.code == .clusterMismatch
                 context.inbox.introduced(stranger)
@@ -202,17 +202,17 @@ final class AcceptedConnection: PeerConnectionOwner {
     func decided(_ rejection: HandshakeRejection?) {
         guard case .deciding(let hello, _) = state, let connection else { return }
         let peer = hello.sender.memberID
-        let rival = hub.rival(of: hello, at: connection.remote)
+        let duplicate = hub.duplicate(of: hello, at: connection.remote)
         guard let rejection else {
-            guard hello.purpose == .messages, let rival else { return welcome(hello, connection) }
-            guard rival.isCertain else {
+            guard hello.purpose == .messages, let duplicate else { return welcome(hello, connection) }
+            guard duplicate.isCertain else {
                 let text = "another process was connected under this id a moment ago"
                 return reject(Rejection(code: .waiting, message: text), purpose: hello.purpose, peer)
             }
-            let text = "\(rival.text); the data directory of one is a copy. Stop one of them at once: both vote"
+            let text = "\(duplicate.text); the data directory of one is a copy. Stop one of them at once: both vote"
             return reject(Rejection(code: .runsTwice, message: text), purpose: hello.purpose, peer)
         }
-        let text = rival.map { "\(rejection.message). Now \($0.text)" } ?? rejection.message
+        let text = duplicate.map { "\(rejection.message). Now \($0.text)" } ?? rejection.message
         reject(Rejection(code: RejectionCode(rejection.reason), message: text), purpose: hello.purpose, peer)
     }
 

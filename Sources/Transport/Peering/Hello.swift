@@ -31,7 +31,7 @@ enum RejectionCode: UInt64 {
     case busy = 10
     /// One of the two has lost its data, or two processes run with different data directories.
     case otherDirectory = 11
-    /// The two belong to different histories of one cluster.
+    /// The two belong to different lineages of one cluster.
     case otherHistory = 12
     /// One of the two waits for the Hello messages of all initial members. Try again soon.
     case waiting = 13
@@ -188,8 +188,8 @@ extension PeerInfo {
         guard let incarnations = IncarnationTable(hello.incarnations) else { return nil }
         self.incarnations = incarnations
         if hello.hasHistory {
-            guard let history = try? HistorySummary(proto: hello.history) else { return nil }
-            self.history = history
+            guard let lineage = try? LineageSummary(proto: hello.history) else { return nil }
+            self.lineage = lineage
         }
         incarnation = hello.incarnation
         isWaiting = hello.isWaiting
@@ -200,15 +200,15 @@ extension PeerInfo {
         wanted.digest = hello.wantedDigest
         isStopping = hello.isStopping
         stoppedVoters = hello.stoppedVoters.map { MemberID($0) }
-        standing.activeVoters = Int(clamping: hello.activeVoters)
-        standing.concession = Standing.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
-        standing.isUnused = hello.isUnused
+        precedence.activeVoters = Int(clamping: hello.activeVoters)
+        precedence.concession = Precedence.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
+        precedence.isUnused = hello.isUnused
         isDamaged = hello.isDamaged
     }
 
     fileprivate func write(to hello: inout Format_Hello) {
         hello.incarnations = incarnations.protos
-        if let history { hello.history = history.proto }
+        if let lineage { hello.history = lineage.proto }
         hello.incarnation = incarnation
         hello.isWaiting = isWaiting
         hello.supportedFeatureLevel = UInt32(supportedFeatureLevel.rawValue)
@@ -218,9 +218,9 @@ extension PeerInfo {
         hello.wantedDigest = wanted.digest
         hello.isStopping = isStopping
         hello.stoppedVoters = stoppedVoters.map(\.rawValue)
-        hello.activeVoters = UInt64(standing.activeVoters)
-        hello.concession = UInt32(standing.concession.rawValue)
-        hello.isUnused = standing.isUnused
+        hello.activeVoters = UInt64(precedence.activeVoters)
+        hello.concession = UInt32(precedence.concession.rawValue)
+        hello.isUnused = precedence.isUnused
         hello.isDamaged = isDamaged
     }
 }

@@ -57,7 +57,7 @@ package struct PeerConfiguration: Sendable {
     package var idleTimeout = TimeAmount.seconds(15)
     /// A process that was heard from within this time counts as running, so another process with its id is rejected.
     /// Members ping each other every `pingInterval`.
-    package var rivalSilence = TimeAmount.seconds(3)
+    package var duplicateSilence = TimeAmount.seconds(3)
     /// The maximum number of peers at a time that are admitted although this member does not know them yet.
     package var maxNewcomers = 16
     /// How long a removed member stays connected, so that it can learn of its removal.

@@ -26,7 +26,7 @@ final class PeerHub {
     private var undecided: [UInt64: AcceptedConnection] = [:]
     private var lastHandshake: UInt64 = 0
     /// Processes that sent a Hello while another process with their id was connected, and when each first did so.
-    private var rivals: [MemberID: (run: UInt64, since: NIODeadline)] = [:]
+    private var duplicates: [MemberID: (run: UInt64, since: NIODeadline)] = [:]
     /// The last logged rejection of each member whose data do not match. Each rejection is logged once.
     private var loggedRejections: [MemberID: RejectionCode] = [:]
     /// Only one snapshot arrives at a time. The receiver clears this when its transfer has ended.
@@ -105,7 +105,7 @@ final class PeerHub {
         let before = context.identity.peerInfo
         context.identity.peerInfo = peerInfo
         // A peer that has rejected this member may decide otherwise now, or may have to stop serving.
-        let isUrgent = before.isWaiting || (peerInfo.standing.hasLeader && !before.standing.hasLeader)
+        let isUrgent = before.isWaiting || (peerInfo.precedence.hasLeader && !before.precedence.hasLeader)
         for link in links.values {
             if isUrgent, before.isWaiting || link.wasRejected { link.hurry() }
             link.resendHello()
@@ -166,14 +166,14 @@ final class PeerHub {
     ///
     /// If the network fails together with a process, its connection may stay open for a while. The old process is
     /// certainly running if something arrives from it after the new one has sent its Hello.
-    func rival(of hello: Hello, at remote: String) -> (text: String, isCertain: Bool)? {
+    func duplicate(of hello: Hello, at remote: String) -> (text: String, isCertain: Bool)? {
         let id = hello.sender.memberID
         guard let other = senders[id], let connection = other.connection, connection.isOpen,
             other.run != hello.sender.run,
-            connection.lastReadAt + context.configuration.rivalSilence > .now()
+            connection.lastReadAt + context.configuration.duplicateSilence > .now()
         else { return nil }
-        let first = rivals[id].flatMap { $0.run == hello.sender.run ? $0.since : nil } ?? .now()
-        rivals[id] = (hello.sender.run, first)
+        let first = duplicates[id].flatMap { $0.run == hello.sender.run ? $0.since : nil } ?? .now()
+        duplicates[id] = (hello.sender.run, first)
         let text = "two processes run as \(hello.sender.description): one at \(connection.remote), one at \(remote)"
         return (text, connection.lastReadAt > first)
     }
@@ -189,7 +189,7 @@ final class PeerHub {
     func messagesBegin(from peer: PeerIdentity, on connection: AcceptedConnection) {
         let id = peer.memberID
         loggedRejections[id] = nil
-        rivals[id] = nil
+        duplicates[id] = nil
         // After a restart, this may be all that this member can learn about the peer's address while DNS is down.
         if let address = connection.connection?.address {
             for host in context.directory.hosts(of: id) { context.resolver.suggest(address, for: host) }

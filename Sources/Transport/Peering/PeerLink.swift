@@ -49,7 +49,7 @@ final class PeerLink: PeerConnectionOwner {
     private var failuresAtOpen: UInt64 = 0
     private var reportedDrops = false
     /// Whether this member's Hello has changed since the current handshake began.
-    private var owesHello = false
+    private var needsHello = false
     private var pinger = Pinger()
     /// The size of the messages that were encoded after the last ping, and of those that its pong will confirm.
     private var bytesSincePing = 0
@@ -134,7 +134,7 @@ final class PeerLink: PeerConnectionOwner {
                 }
                 state = .handshaking(connection, since: .now())
                 connection.attach(self)
-                owesHello = false
+                needsHello = false
                 context.sendHello(connection, .messages, target: id)
             case .failure(let error):
                 // An invalid URL cannot be fixed by waiting.
@@ -227,15 +227,15 @@ final class PeerLink: PeerConnectionOwner {
         reportedDrops = false
         context.queues.open(id)
         context.inbox.peerReachable(id)
-        if owesHello { resendHello() }
+        if needsHello { resendHello() }
         sweep(now: .now())
     }
 
     /// Sends a new Hello with what has changed on this member.
     func resendHello() {
-        owesHello = true
+        needsHello = true
         guard case .open(let connection) = state else { return }
-        owesHello = false
+        needsHello = false
         context.sendHello(connection, .messages, target: id)
     }
 

@@ -1,4 +1,4 @@
-// A question to another member, on a connection of its own. It is rare and its response can be long, so it must not
+// A query to another member, on a connection of its own. It is rare and its response can be long, so it must not
 // delay the messages of Raft.
 
 import MoonraftReplica

@@ -74,7 +74,7 @@ final class PeerQueues: Sendable {
         state.withLockedValue { $0.queues[id]?.takeWaiting() ?? [] }
     }
 
-    /// Releases the room of messages that have been encoded.
+    /// Releases the capacity of messages that have been encoded.
     func encoded(_ id: MemberID, messages: Int, bytes: Int) {
         state.withLockedValue { state in
             state.queues[id]?.messages -= messages
@@ -162,8 +162,8 @@ extension PeerQueues.Queue {
             control?.append(PeerQueues.Queued(message: message, size: size))
             return true
         }
-        let hasRoom = messages < maxMessages && (bytes + size <= maxBytes || messages == 0)
-        guard isOpen, hasRoom, size <= maxMessageBytes else {
+        let hasCapacity = messages < maxMessages && (bytes + size <= maxBytes || messages == 0)
+        guard isOpen, hasCapacity, size <= maxMessageBytes else {
             counters.addDropped(1)
             return false
         }

@@ -226,7 +226,7 @@ final class TestServer {
                     return call.waitForCapacity(then: respondToWaiting)
                 }
                 waiting.removeFirst()
-                call.respond([UInt8](repeating: 0x42, count: count), hadRoom: true)
+                call.respond([UInt8](repeating: 0x42, count: count), hadCapacity: true)
             }
         }
         func route(_ method: TestMethod, _ kind: MethodKind) -> Route {

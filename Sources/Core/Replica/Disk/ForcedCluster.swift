@@ -31,8 +31,8 @@ package struct ForcedCluster {
         }
         meta.confState = ConfState(voters: [own.id]).encoded
         meta.forcedMembershipIndex = lastIndex
-        // A member that was alone already, and keeps its whole log, continues its history.
-        if !dropped.isEmpty || hasLostEntries { meta.history = meta.history.forced(at: lastIndex, id: id, time: time) }
+        // A member that was alone already, and keeps its whole log, continues its lineage.
+        if !dropped.isEmpty || hasLostEntries { meta.lineage = meta.lineage.forced(at: lastIndex, id: id, time: time) }
         changes =
             dropped.flatMap { [StoredState.noMember($0), StoredState.removedMember($0, isRemoved: true)] }
             + [StoredState.member(own), StoredState.removedMember(own.id, isRemoved: false)] + meta.changes

@@ -248,7 +248,7 @@ package struct Recovered {
         let base = RaftLog.bootstrap
         machine.found(members: members, index: base.snapshotIndex, term: base.snapshotTerm)
         machine.confState = ConfState(voters: members.map(\.id)).encoded
-        machine.history = HistoryIdentity(.bootstrap)
+        machine.lineage = Lineage(.bootstrap)
         if let pending = machine.freeze() {
             try host.commit(pending)
             if let records = pending.records { machine.store.release(records) }

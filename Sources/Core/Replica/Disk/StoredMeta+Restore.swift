@@ -9,15 +9,15 @@ extension StoredMeta {
     /// - Parameter time: microseconds since 1970.
     package mutating func raiseRevisionByClock(memberCount: Int, time: UInt64) {
         // Several members are restored at different times, and must all begin with the same revision. Their leader raises it.
-        history.owesRevision = memberCount > 1
+        lineage.needsRevisionBump = memberCount > 1
         currentRevision =
-            history.owesRevision ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
+            lineage.needsRevisionBump ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
         scheduledCompactRevision = currentRevision
     }
 
     /// Forgets what belongs to the old cluster.
-    package mutating func begin(_ history: HistoryIdentity, members: [Member]) {
-        self.history = history
+    package mutating func begin(_ lineage: Lineage, members: [Member]) {
+        self.lineage = lineage
         forcedMembershipIndex = 0
         termStarts = TermStarts()
         origin = 0

@@ -9,7 +9,7 @@ package struct AppliedLog: Sendable {
     package var revision: Int64
     package var runningHash: UInt32
     package var times: RevisionTimes
-    /// See `HistoryIdentity.forkIndex`.
+    /// See `Lineage.forkIndex`.
     package var forkIndex: LogIndex
     /// The last entry that this process has dropped from its log. If it lacks later ones, the cause is a restart or a snapshot.
     package var compactedIndex: LogIndex = 0

@@ -69,7 +69,8 @@ package struct Effects: Sendable {
     package var hashHistory: HistoryHashJob?
     /// A snapshot is about to repair this member. If the disk lacks room for it, delete the files of earlier repairs.
     package var makeRoomForRepair = false
-    /// Run the scripts that follow the keys of these leases, and propose their revocations with origin `core` and additions.
+    /// Run the scripts that subscribe to the keys of these leases, and propose their revocations with origin `core` and
+    /// a write set.
     package var expiredLeases: [ExpiredLease] = []
     /// Log events for the operator, in the order in which they happened.
     package var logEvents: [NodeLogEvent] = []
@@ -107,7 +108,7 @@ package struct Effects: Sendable {
 package struct ExpiredLease: Sendable, Equatable {
     package var id: Int64
     /// The ids of the plugins that follow its keys.
-    package var followers: [String]
+    package var subscribers: [String]
     /// When the replica revokes it without them.
     package var deadline: Instant
 }

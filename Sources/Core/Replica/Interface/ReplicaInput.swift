@@ -77,7 +77,7 @@ package enum ReplicaInput: Sendable {
     case wantedMembers(WantedMembers?)
     case joinRequest(JoinRequest)
     /// The plugins have changed. Expired leases with such keys go to `Effects.expiredLeases`.
-    case followedKeys([FollowedKeys])
+    case keySubscriptions([KeySubscription])
     /// Tell the other members that this one will stop. `Replica.mayStop` says when they can do without it.
     case announceStop
     /// Transfer leadership, then report `Effects.isStopped`.

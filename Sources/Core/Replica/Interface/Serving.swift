@@ -20,7 +20,7 @@ package enum Serving: UInt8, CaseIterable, Sendable {
     case repairing
     /// The member cannot apply entries, because its disk does not respond.
     case stalled
-    /// The member has met another history of its cluster, and that one goes on.
+    /// The member has met another lineage of its cluster, and that one goes on.
     case otherHistory
     /// The member no longer belongs to its cluster. Its process is about to end or to join again.
     case evicted

@@ -25,11 +25,11 @@ package struct Formation: Sendable {
         case found
         /// The leader has added this process as a learner. `members` includes it.
         case join(clusterID: UInt64, members: [Member])
-        case wait(Obstacle)
+        case wait(WaitReason)
     }
 
     /// Why a process waits.
-    package enum Obstacle: Equatable, Sendable {
+    package enum WaitReason: Equatable, Sendable {
         case unwanted(size: Int)
         /// Members that may have data, each with its error.
         case noResponse([String])
@@ -101,7 +101,7 @@ package struct Formation: Sendable {
     /// Nil if no member of a cluster has responded.
     private mutating func joining(_ responses: [String: Response], at position: Int) -> Decision? {
         let listed = Set(others.flatMap(\.peerURLs) + reported)
-        var obstacles: [Obstacle] = []
+        var reasons: [WaitReason] = []
         var known: Set<String> = []
         for (url, response) in responses.sorted(by: { $0.key < $1.key }) {
             if response == .removed { mayFound = false }
@@ -112,18 +112,18 @@ package struct Formation: Sendable {
             guard listed.contains(url) || urls.contains(where: request.peerURLs.contains) else { continue }
             known.formUnion(urls)
             if let formerCluster, formerCluster != clusterID, formerCluster != Self.unknownCluster {
-                obstacles.append(.otherCluster(clusterID))
+                reasons.append(.otherCluster(clusterID))
             } else if hasLeader {
-                obstacles.append(theirs.size > position ? .admission : .notWantedYet(size: theirs.size))
+                reasons.append(theirs.size > position ? .admission : .notWantedYet(size: theirs.size))
             } else {
-                obstacles.append(.noLeader)
+                reasons.append(.noLeader)
             }
         }
-        guard let first = obstacles.first else { return nil }
+        guard let first = reasons.first else { return nil }
         mayFound = false
         reported = Array(known.sorted().prefix(IncarnationTable.maxEntries))
         return .wait(
-            obstacles.first { $0 != .noLeader && $0 != .admission } ?? obstacles.first { $0 == .admission } ?? first)
+            reasons.first { $0 != .noLeader && $0 != .admission } ?? reasons.first { $0 == .admission } ?? first)
     }
 
     /// The responses of a round arrive at different times. Two equal rounds prove that all were empty at one moment.
@@ -153,7 +153,7 @@ package struct Formation: Sendable {
     }
 }
 
-extension Formation.Obstacle: CustomStringConvertible {
+extension Formation.WaitReason: CustomStringConvertible {
     /// The reason, and what the operator can do.
     package var description: String {
         let advice = "see \"When the quorum is lost\" in docs/operating/managed-membership.md"

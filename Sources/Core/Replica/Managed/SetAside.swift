@@ -10,9 +10,9 @@ package enum SetAside: Equatable, Sendable {
     case keepBoth
 
     /// - Parameters:
-    ///   - present: the history of the data directory; nil if it is damaged or unknown.
+    ///   - present: the lineage of the data directory; nil if it is damaged or unknown.
     ///   - earlier: the same for the copy that was set aside before; also nil if it is of another cluster.
-    package init(present: HistorySummary?, earlier: HistorySummary?) {
+    package init(present: LineageSummary?, earlier: LineageSummary?) {
         if present?.appliedIndex == 0 {
             self = .discard
         } else if let present, let earlier, present.contains(earlier) {

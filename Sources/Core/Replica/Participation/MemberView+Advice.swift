@@ -17,7 +17,7 @@ extension MemberView {
 
     /// The final message of a member whose data directory does not belong to its id.
     func lostDirectory(reportedBy peer: MemberID) -> String {
-        if history?.identity.cause == .restore {
+        if lineage?.identity.cause == .restore {
             return """
                 \(describe(peer)) knows another data directory for \(describe(id)): this one was restored beside the running \
                 cluster. To restore the cluster, stop all old members first. To replace only this member, run \
@@ -65,25 +65,25 @@ extension MemberView {
         """
     }
 
-    /// What is the matter with a rival, for either side.
-    func conflict(with rival: Rival) -> String {
-        switch rival.conflict {
+    /// What is the matter with a diverged peer, for either side.
+    func conflict(with diverged: DivergedPeer) -> String {
+        switch diverged.conflict {
         case .entries:
-            "\(rival.name) has committed other entries than this member: a majority has voted with older copies of its data"
+            "\(diverged.name) has committed other entries than this member: a majority has voted with older copies of its data"
         case .fork:
-            "another cluster counts this member as its own, or was made from its cluster: \(rival.name) belongs to another "
+            "another cluster counts this member as its own, or was made from its cluster: \(diverged.name) belongs to another "
                 + "history, because a backup was restored or a new cluster was forced"
         case .beginning:
-            "another cluster counts this member as its own: \(rival.name) belongs to a history that began separately"
+            "another cluster counts this member as its own: \(diverged.name) belongs to a history that began separately"
         }
     }
 
-    /// Why this member serves nobody. `winner` is nil if only a peer has met the other history.
-    func concession(to winner: Rival?) -> String {
+    /// Why this member serves nobody. `winner` is nil if only a peer has met the other lineage.
+    func concession(to winner: DivergedPeer?) -> String {
         let cause = winner.map(conflict) ?? "another member of this cluster has met another history of it"
         return """
             \(cause). Only one history may serve clients, and that is the other one. This member keeps its data, up to \
-            entry \(history?.appliedIndex ?? 0), and may have the only copy of some writes. Decide which side to keep; see \
+            entry \(lineage?.appliedIndex ?? 0), and may have the only copy of some writes. Decide which side to keep; see \
             "Two histories" in \(Self.mistakesPage)
             """
     }
@@ -91,7 +91,7 @@ extension MemberView {
     /// The way out for a voter without data that waits for the Hello of other members.
     func waiting(for awaited: [MemberID]) -> String {
         let names = awaited.map(describe).joined(separator: ", ")
-        return history?.identity.cause == .restore
+        return lineage?.identity.cause == .restore
             ? "this restored member waits for \(names). Stop all members of the old cluster, and restore the same backup on each"
             : "this member is new, and waits for \(names). They may have the data; start them, or \(Self.lostDiskAdvice)"
     }
@@ -99,7 +99,7 @@ extension MemberView {
     /// The way out for a member that reaches too few voters.
     func lostQuorum(missing: [MemberID]) -> String {
         let voters = confState.voters.count
-        if history?.identity.cause == .etcdImport, history?.identity.isPending == true {
+        if lineage?.identity.cause == .etcdImport, lineage?.identity.isPending == true {
             return
                 "this member has no quorum yet: switch \(missing.map(describe).joined(separator: " or ")) from etcd to Moonraft too"
         }

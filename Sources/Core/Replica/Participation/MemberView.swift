@@ -16,7 +16,7 @@ struct MemberView {
     /// Whether its log holds a membership change that has not taken effect.
     var hasUnappliedChange: Bool
     /// Nil while it has no state.
-    var history: HistorySummary?
+    var lineage: LineageSummary?
     var featureLevel: FeatureLevel
     /// Nil if the operator changes the membership.
     var wanted: WantedMembers?
@@ -38,8 +38,8 @@ struct MemberView {
 }
 
 extension StateMachine {
-    func historySummary(with log: RaftLog) -> HistorySummary? {
-        var summary = historySummary
+    func lineageSummary(with log: RaftLog) -> LineageSummary? {
+        var summary = lineageSummary
         summary?.lastIndex = log.lastIndex
         summary?.lastTerm = log.lastTerm
         return summary

@@ -1,7 +1,7 @@
 // Decides with whom this member exchanges messages, and whether it takes part at all.
 //
-// Every peer shows its data directory (IncarnationTable.swift) and its history (`HistorySummary`) in its Hello. A peer
-// with another history is a rival: the two exchange nothing, and at most one side serves (Standing.swift).
+// Every peer shows its data directory (IncarnationTable.swift) and its lineage (`LineageSummary`) in its Hello. A peer
+// with another lineage is a diverged peer: the two exchange nothing, and at most one side serves (Precedence.swift).
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -21,11 +21,11 @@ struct Participation {
     private(set) var peerInfo: PeerInfo
     /// Whether this member has been told to leave.
     private(set) var isEvicted = false
-    /// What each peer of this history said in its last Hello.
+    /// What each peer of this lineage said in its last Hello.
     private var reported: [MemberID: PeerInfo] = [:]
     /// Nil once this member takes part.
     private var wait: BootstrapWait?
-    private var rivals = Rivals()
+    private var divergedPeers = DivergedPeers()
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool
     /// When this member starts the first election of a new cluster; nil if it does not.
@@ -39,10 +39,10 @@ struct Participation {
     }
 
     var isWaiting: Bool { peerInfo.isWaiting }
-    /// False while another history goes on in place of this one.
-    @inline(__always) var mayServe: Bool { rivals.mayServe }
-    var hasRivals: Bool { !rivals.all.isEmpty }
-    var rivalURLs: [String] { rivals.all.flatMap(\.peerURLs) }
+    /// False while another lineage goes on in place of this one.
+    @inline(__always) var mayServe: Bool { divergedPeers.mayServe }
+    var hasDivergedPeers: Bool { !divergedPeers.all.isEmpty }
+    var divergedPeerURLs: [String] { divergedPeers.all.flatMap(\.peerURLs) }
 
     /// The members for which this new voter has been waiting for a while; nil if there are none.
     var overdueMembers: [MemberID]? { wait?.isReported == true ? wait?.awaited : nil }
@@ -51,12 +51,12 @@ struct Participation {
     func info(of peer: MemberID) -> PeerInfo? { reported[peer] }
 
     /// Whether the messages of a peer must be dropped.
-    func ignores(_ peer: MemberID) -> Bool { rivals.hasOtherEntries(peer) }
+    func ignores(_ peer: MemberID) -> Bool { divergedPeers.hasOtherEntries(peer) }
 
-    /// The level that a member with another history permits; nil if this member is no such rival. It is never admitted, and
+    /// The level that a member with another lineage permits; nil if this member is no such peer. It is never admitted, and
     /// must not keep the cluster from the level that has the alarm about it.
-    func permittedFeatureLevel(ofRival peer: MemberID) -> FeatureLevel? {
-        rivals.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel
+    func permittedFeatureLevel(ofDivergedPeer peer: MemberID) -> FeatureLevel? {
+        divergedPeers.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel
     }
 
     /// Disconnects the peers that were admitted before the cluster rose above what they support. Their next Hello is rejected.
@@ -66,14 +66,14 @@ struct Participation {
         return outdated.map(HandshakeEffect.disconnect)
     }
 
-    /// Why this member serves nobody, and the way out; nil if no other history keeps it from serving.
-    func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: rivals.winner) }
+    /// Why this member serves nobody, and the way out; nil if no other lineage keeps it from serving.
+    func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: divergedPeers.winner) }
 
-    /// The members of other histories that hold writes which `history` lacks.
+    /// The members of other lineages that hold writes which `lineage` lacks.
     ///
-    /// - Parameter time: only rivals that were seen since then count, so an alarm does not return for one that is gone.
-    func membersWithOtherWrites(than history: HistorySummary, since time: Instant) -> [MemberID] {
-        rivals.all.filter { $0.seenAt >= time && $0.hasWrites(missingFrom: history) }.map(\.id)
+    /// - Parameter time: only diverged peers that were seen since then count, so an alarm does not return for one that is gone.
+    func membersWithOtherWrites(than lineage: LineageSummary, since time: Instant) -> [MemberID] {
+        divergedPeers.all.filter { $0.seenAt >= time && $0.hasWrites(missingFrom: lineage) }.map(\.id)
     }
 
     // MARK: What this member says
@@ -85,18 +85,18 @@ struct Participation {
         return peerInfo == before ? [] : [.sendHelloAs(peerInfo)]
     }
 
-    /// Decides again whether this side may serve, and announces its standing.
+    /// Decides again whether this side may serve, and announces its precedence.
     ///
     /// - Parameters:
-    ///   - standing: of this side; its concession is ignored.
+    ///   - precedence: of this side; its concession is ignored.
     ///   - isConnected: whether this member is in contact with a peer.
-    mutating func review(_ standing: Standing, isConnected: (MemberID) -> Bool, now: Instant) -> [HandshakeEffect] {
-        var standing = standing
-        standing.concession = rivals.concession
-        let hasPeerConceded = reported.contains { $0.value.standing.concession == .direct && isConnected($0.key) }
-        rivals.decide(standing, hasPeerConceded: hasPeerConceded, now: now)
-        standing.concession = rivals.concession
-        return announce { $0.standing = standing }
+    mutating func review(_ precedence: Precedence, isConnected: (MemberID) -> Bool, now: Instant) -> [HandshakeEffect] {
+        var precedence = precedence
+        precedence.concession = divergedPeers.concession
+        let hasPeerConceded = reported.contains { $0.value.precedence.concession == .direct && isConnected($0.key) }
+        divergedPeers.decide(precedence, hasPeerConceded: hasPeerConceded, now: now)
+        precedence.concession = divergedPeers.concession
+        return announce { $0.precedence = precedence }
     }
 
     /// - Returns: whether the advice has changed.
@@ -113,11 +113,11 @@ struct Participation {
     mutating func receive(_ hello: PeerHello, _ view: MemberView, now: Instant) -> Decision {
         var decision = Decision()
         let check = PeerCheck(hello: hello, own: peerInfo, view: view)
-        let rival = check.conflict.map { check.rival($0, now: now) }
-        if let rival {
-            meet(rival, check, &decision)
+        let diverged = check.conflict.map { check.divergedPeer($0, now: now) }
+        if let diverged {
+            meet(diverged, check, &decision)
         } else if !hello.isOfOtherCluster {
-            rivals.forget(hello.peer, incarnation: hello.peerInfo.incarnation)
+            divergedPeers.forget(hello.peer, incarnation: hello.peerInfo.incarnation)
             if hello.rejection == .removed, check.directoryMismatch == nil {
                 decision.effects += leave(
                     "the member has been permanently removed from the cluster: \(view.describe(hello.peer)) has applied its removal"
@@ -134,46 +134,50 @@ struct Participation {
             }
             return decision
         }
-        let rejection = reject(check, rival, &decision) ?? admit(hello, view, &decision, now: now)
+        let rejection = reject(check, diverged, &decision) ?? admit(hello, view, &decision, now: now)
         if let handshake = hello.handshake { decision.effects.append(.response(handshake: handshake, rejection)) }
         return decision
     }
 
-    private mutating func meet(_ rival: Rival, _ check: PeerCheck, _ decision: inout Decision) {
-        if rivals.meet(rival), !rival.standing.isUnused { decision.warnings.append(check.view.conflict(with: rival)) }
-        // The rival may need this member's latest entry to see the conflict too.
-        decision.effects += announce { $0.history = check.view.history }
-        // A process that was admitted can turn out to have another beginning. Its clone, which was not, must not disconnect it.
-        let wasAdmitted = rival.isOfSameCluster && reported[rival.id]?.incarnation == rival.incarnation
-        if rival.conflict == .entries || (rival.conflict == .beginning && wasAdmitted) {
-            reported[rival.id] = nil
-            // It has to dial again. Each attempt then shows both sides that the other one still runs.
-            if check.hello.handshake == nil { decision.effects.append(.disconnect(rival.id)) }
+    private mutating func meet(_ diverged: DivergedPeer, _ check: PeerCheck, _ decision: inout Decision) {
+        if divergedPeers.meet(diverged), !diverged.precedence.isUnused {
+            decision.warnings.append(check.view.conflict(with: diverged))
         }
-        if check.isOutdated(beside: rival) {
+        // The diverged peer may need this member's latest entry to see the conflict too.
+        decision.effects += announce { $0.lineage = check.view.lineage }
+        // A process that was admitted can turn out to have another beginning. Its clone, which was not, must not disconnect it.
+        let wasAdmitted = diverged.isOfSameCluster && reported[diverged.id]?.incarnation == diverged.incarnation
+        if diverged.conflict == .entries || (diverged.conflict == .beginning && wasAdmitted) {
+            reported[diverged.id] = nil
+            // It has to dial again. Each attempt then shows both sides that the other one still runs.
+            if check.hello.handshake == nil { decision.effects.append(.disconnect(diverged.id)) }
+        }
+        if check.isOutdated(beside: diverged) {
             decision.effects += leave(
-                check.view.outgrownDirectory(reportedBy: rival.id, appliedIndex: rival.history?.appliedIndex ?? 0))
-        } else if check.acceptsRemoval(by: rival) {
+                check.view.outgrownDirectory(reportedBy: diverged.id, appliedIndex: diverged.lineage?.appliedIndex ?? 0)
+            )
+        } else if check.acceptsRemoval(by: diverged) {
             decision.effects += leave(
-                "the member has been permanently removed from the cluster; reported by \(rival.name)")
+                "the member has been permanently removed from the cluster; reported by \(diverged.name)")
         }
     }
 
     /// Why this member and the peer must not communicate; nil when there is no reason.
-    private mutating func reject(_ check: PeerCheck, _ rival: Rival?, _ decision: inout Decision) -> HandshakeRejection?
+    private mutating func reject(_ check: PeerCheck, _ diverged: DivergedPeer?, _ decision: inout Decision)
+        -> HandshakeRejection?
     {
         let view = check.view
         let peer = check.hello.peer
         // The list of a cluster's first member names only itself, so it has elected itself without a wait.
-        let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.standing.isUnused)
+        let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.precedence.isUnused)
         if isNew, check.knowsOtherDirectory { decision.effects += leave(view.lostDirectory(reportedBy: peer)) }
         if let mismatch = check.directoryMismatch ?? check.oldRelease { return mismatch }
-        if let rival {
+        if let diverged {
             let text =
                 "\(view.describe(view.id)) and \(view.describe(peer)) have different histories, and ignore each other"
             return HandshakeRejection(
                 reason: .otherHistory,
-                message: rival.conflict == .entries ? text + ": their committed entries differ" : text)
+                message: diverged.conflict == .entries ? text + ": their committed entries differ" : text)
         }
         guard let applied = check.entryBeyondSoleVoter else { return nil }
         let reason = view.outgrownDirectory(reportedBy: peer, appliedIndex: applied)

@@ -13,38 +13,39 @@ struct PeerCheck {
     private var peer: MemberID { hello.peer }
     private var theirs: PeerInfo { hello.peerInfo }
 
-    /// How the peer's history differs from this member's. Nil if it does not, if one of the two has none yet, or if the
+    /// How the peer's lineage differs from this member's. Nil if it does not, if one of the two has none yet, or if the
     /// peer belongs to an unrelated cluster.
-    var conflict: Rival.Conflict? {
-        guard let history = view.history, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else {
+    var conflict: DivergedPeer.Conflict? {
+        guard let lineage = view.lineage, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else {
             return nil
         }
-        let isRelated = theirs.history?.identity.isRelated(to: history.identity) == true
+        let isRelated = theirs.lineage?.identity.isRelated(to: lineage.identity) == true
         if hello.isOfOtherCluster {
             if isRelated || isOneRestoredFromTheOther { return .fork }
             // Any cluster may dial an address that one of its members once had.
             return view.wanted?.allURLs.contains(where: hello.peerURLs.contains) == true ? .beginning : nil
         }
-        if let other = theirs.history, !other.identity.isSame(as: history.identity) {
-            let isForced = history.identity.cause == .force || other.identity.cause == .force
+        if let other = theirs.lineage, !other.identity.isSame(as: lineage.identity) {
+            let isForced = lineage.identity.cause == .force || other.identity.cause == .force
             return isRelated || isForced ? .fork : .beginning
         }
         if directoryMismatch != nil { return .beginning }
-        return theirs.history?.hasOtherEntries(than: history) == true ? .entries : nil
+        return theirs.lineage?.hasOtherEntries(than: lineage) == true ? .entries : nil
     }
 
     /// Recognizes a parent that has no id, because an earlier release or etcd has made the backup.
     private var isOneRestoredFromTheOther: Bool {
         let theirMembers = theirs.incarnations.entries.map(\.id)
-        return view.history?.identity.parentMembers.contains(where: theirMembers.contains) == true
-            || theirs.history?.identity.parentMembers.contains { view.member($0) != nil } == true
+        return view.lineage?.identity.parentMembers.contains(where: theirMembers.contains) == true
+            || theirs.lineage?.identity.parentMembers.contains { view.member($0) != nil } == true
     }
 
     /// Whether this sole voter has elected itself on an old volume, and no client has written to it.
-    func isOutdated(beside rival: Rival) -> Bool {
-        guard view.isSoleVoter, rival.conflict == .entries, rival.standing.activeVoters > 1, let theirs = rival.history
+    func isOutdated(beside other: DivergedPeer) -> Bool {
+        guard view.isSoleVoter, other.conflict == .entries, other.precedence.activeVoters > 1,
+            let theirs = other.lineage
         else { return false }
-        return view.history?.hasOnlyBegunTerms(beside: theirs) == true
+        return view.lineage?.hasOnlyBegunTerms(beside: theirs) == true
     }
 
     /// Whether the peer knows that this member's id has taken part with another data directory.
@@ -56,7 +57,7 @@ struct PeerCheck {
     /// The entry that the peer has applied, if this sole voter lacks it. Nothing is committed without a sole voter, so its
     /// data directory is then an older copy.
     var entryBeyondSoleVoter: LogIndex? {
-        guard view.isSoleVoter, !view.hasUnappliedChange, let applied = theirs.history?.appliedIndex else { return nil }
+        guard view.isSoleVoter, !view.hasUnappliedChange, let applied = theirs.lineage?.appliedIndex else { return nil }
         return applied > view.lastIndex ? applied : nil
     }
 
@@ -93,9 +94,9 @@ struct PeerCheck {
     private var hasLostDirectory: Bool {
         if let known = own.incarnations[peer] { return theirs.incarnation != known }
         // After an import from etcd no incarnation is known.
-        let isEmpty = (theirs.history?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
+        let isEmpty = (theirs.lineage?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
         return isEmpty && theirs.supportedFeatureLevel >= .version06 && !view.holdsNothing
-            && view.member(peer)?.hasTakenPart(in: view.history?.identity) == true
+            && view.member(peer)?.hasTakenPart(in: view.lineage?.identity) == true
     }
 
     var oldRelease: HandshakeRejection? {
@@ -107,25 +108,26 @@ struct PeerCheck {
         )
     }
 
-    func rival(_ conflict: Rival.Conflict, now: Instant) -> Rival {
-        var standing = theirs.standing
+    func divergedPeer(_ conflict: DivergedPeer.Conflict, now: Instant) -> DivergedPeer {
+        var precedence = theirs.precedence
         // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
-        if theirs.history == nil, hello.hasLeader { standing.activeVoters = 2 }
+        if theirs.lineage == nil, hello.hasLeader { precedence.activeVoters = 2 }
         let address = hello.peerURLs.isEmpty ? "" : " at " + hello.peerURLs.joined(separator: ",")
-        return Rival(
+        return DivergedPeer(
             id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
-            isOfSameCluster: !hello.isOfOtherCluster, standing: standing, history: theirs.history,
-            isOlder: view.history.map { theirs.history?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
+            isOfSameCluster: !hello.isOfOtherCluster, precedence: precedence, lineage: theirs.lineage,
+            isOlder: view.lineage.map { theirs.lineage?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
             isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs,
             permittedFeatureLevel: theirs.permittedFeatureLevel)
     }
 
-    /// Whether this member obeys a rival that says that it was removed. A side that can work never does, and neither
-    /// does a member with writes that the rival lacks.
-    func acceptsRemoval(by rival: Rival) -> Bool {
-        guard hello.rejection == .removed, view.hasLostQuorum, rival.standing.hasLeader, !rival.standing.hasConceded
+    /// Whether this member obeys a diverged peer that says that it was removed. A side that can work never does, and neither
+    /// does a member with writes that the diverged peer lacks.
+    func acceptsRemoval(by other: DivergedPeer) -> Bool {
+        guard hello.rejection == .removed, view.hasLostQuorum, other.precedence.hasLeader,
+            !other.precedence.hasConceded
         else { return false }
-        guard let own = view.history, let theirs = rival.history else { return false }
+        guard let own = view.lineage, let theirs = other.lineage else { return false }
         return theirs.contains(own) || own.hasOnlyBegunTerms(beside: theirs)
     }
 }

@@ -25,8 +25,8 @@ package struct PeerInfo: Equatable, Sendable {
     /// would take them for crashed.
     package var stoppedVoters: [MemberID] = []
     /// Nil while the member has no state, and for versions before 0.6.
-    package var history: HistorySummary?
-    package var standing = Standing()
+    package var lineage: LineageSummary?
+    package var precedence = Precedence()
     /// Whether its database is damaged.
     package var isDamaged = false
 
@@ -61,7 +61,7 @@ package struct PeerHello: Equatable, Sendable {
     package var isOfOtherCluster = false
     /// Why the peer has rejected this member's Hello, if that concerns this member's data.
     package var rejection: HandshakeRejection.Reason?
-    /// Versions before 0.6 send this in place of a `Standing`.
+    /// Versions before 0.6 send this in place of a `Precedence`.
     package var hasLeader = false
     /// For messages, and to recognize the members of other clusters.
     package var peerURLs: [String] = []
@@ -78,7 +78,7 @@ package struct HandshakeRejection: Equatable, Sendable {
     package enum Reason: Sendable {
         /// One of them has a different data directory from the one that participated under its id.
         case otherDirectory
-        /// They belong to different histories of the cluster.
+        /// They belong to different lineages of the cluster.
         case otherHistory
         /// One of them is no longer a member, as far as the other knows.
         case removed

@@ -18,10 +18,10 @@ struct SnapshotThrottle {
     /// After this many ticks without a request, the rate has no limit.
     static let idleTicks = 5
     /// How many ticks with requests define the usual latency.
-    static let historyTicks = 5...50
+    static let sampleTicks = 5...50
 
     /// The slowest request of the last ticks that no transfer disturbed, oldest first.
-    private var history: Deque<Duration> = []
+    private var samples: Deque<Duration> = []
     private var slowest: Duration?
     private var ticksWithoutRequest = idleTicks
     private var rate = initialRate
@@ -40,13 +40,13 @@ struct SnapshotThrottle {
         }
         // The lowest rate disturbs little. Learning from it follows a load that begins or grows during a transfer.
         if !isTransferring || bytesPerSecond == Self.minimumRate {
-            if history.count == Self.historyTicks.upperBound { history.removeFirst() }
-            history.append(latency)
+            if samples.count == Self.sampleTicks.upperBound { samples.removeFirst() }
+            samples.append(latency)
         }
         ticksWithoutRequest = 0
         guard isTransferring else { return }
-        guard history.count >= Self.historyTicks.lowerBound else { return rate = Self.minimumRate }
-        let isLate = LatencySignal(.slowestRequests, undisturbed: history).isLate(nanoseconds: latency.wholeNanoseconds)
+        guard samples.count >= Self.sampleTicks.lowerBound else { return rate = Self.minimumRate }
+        let isLate = LatencySignal(.slowestRequests, undisturbed: samples).isLate(nanoseconds: latency.wholeNanoseconds)
         rate = isLate ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maxRate)
     }
 }

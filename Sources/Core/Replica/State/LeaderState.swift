@@ -33,7 +33,7 @@ struct LeaderState {
     /// The last reported lag of the followers.
     private(set) var reportedLag: [FollowerLag] = []
     private var logAges = LogAges()
-    private var nextHistoryCheck: Instant = .distantPast
+    private var nextLineageCheck: Instant = .distantPast
     /// The time of the last entry that this member has given one.
     private var stampedSecond: Int64?
     private var activation: Activation?
@@ -75,12 +75,12 @@ struct LeaderState {
 
     mutating func revertFeatureLevel(to level: FeatureLevel) { proposedFeatureLevel = level }
 
-    /// Begins a check for a missing history id and for diverged peers, at most once in `interval`.
+    /// Begins a check for a missing lineage id and for diverged peers, at most once in `interval`.
     ///
     /// - Returns: the time of the previous check; nil if none is due.
-    mutating func beginHistoryCheck(interval: Duration, now: Instant) -> Instant? {
-        guard now >= nextHistoryCheck else { return nil }
-        return exchange(&nextHistoryCheck, with: now + interval) - interval
+    mutating func beginLineageCheck(interval: Duration, now: Instant) -> Instant? {
+        guard now >= nextLineageCheck else { return nil }
+        return exchange(&nextLineageCheck, with: now + interval) - interval
     }
 
     // MARK: Activations of plugins

@@ -7,7 +7,7 @@ struct LeaseSchedule {
     struct Expiry {
         /// Revocations to propose.
         var entries: [[UInt8]] = []
-        /// Leases whose keys scripts must see first (StateMachine/Additions/ScriptedExpiry.swift).
+        /// Leases whose keys scripts must see first (StateMachine/WriteSets/ScriptedExpiry.swift).
         var scripted: [ExpiredLease] = []
     }
 
@@ -18,7 +18,7 @@ struct LeaseSchedule {
     /// When leases need attention next; `.distantFuture` when nothing is planned.
     private(set) var nextWake = Instant.distantFuture
     /// The keys whose end scripts must see.
-    private var followedKeys: [FollowedKeys] = []
+    private var keySubscriptions: [KeySubscription] = []
     /// Expired leases whose revocations this batch of entries has rejected.
     private var contested: [Int64] = []
 
@@ -31,20 +31,20 @@ struct LeaseSchedule {
         nextWake = deadline.map { max(clock.hostTime(of: $0), now + Self.minPause) } ?? .distantFuture
     }
 
-    mutating func follow(_ keys: [FollowedKeys]) { followedKeys = keys }
+    mutating func subscribe(to keys: [KeySubscription]) { keySubscriptions = keys }
 
     mutating func planExpiry(of leases: [Int64], areContested: Bool, in machine: StateMachine, now: Instant) -> Expiry {
-        if !areContested, followedKeys.isEmpty || machine.featureLevel < .version06 {
+        if !areContested, keySubscriptions.isEmpty || machine.featureLevel < .version06 {
             return Expiry(entries: leases.map { Command.leaseRevoke(id: $0, origin: .core) })
         }
         var expiry = Expiry()
         let time = clock.read(now)
         for id in leases {
-            switch machine.planExpiry(of: id, followedKeys, isContested: areContested, now: time) {
+            switch machine.planExpiry(of: id, keySubscriptions, isContested: areContested, now: time) {
             case .propose(let entry): expiry.entries.append(entry)
             case .runScripts(let plugins, let milliseconds):
                 expiry.scripted.append(
-                    ExpiredLease(id: id, followers: plugins, deadline: now + .milliseconds(milliseconds)))
+                    ExpiredLease(id: id, subscribers: plugins, deadline: now + .milliseconds(milliseconds)))
             case nil: break
             }
         }

@@ -18,11 +18,11 @@ extension Command.Kind {
 
 extension StateMachine {
     /// Rejects a request that was evaluated by plugins other than the active ones. A command of the core was evaluated if it has
-    /// additions.
+    /// a write set.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {
-        if command.origin != .core || !command.additions.isEmpty, command.kind.isBoundToActivation {
+        if command.origin != .core || !command.writeSet.isEmpty, command.kind.isBoundToActivation {
             throw .pluginsChanged
         }
     }

@@ -4,8 +4,8 @@
 import CMoonraftLMDB
 import MoonraftKVCodec
 
-/// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most questions repeat: all
-/// records share the upper branches, and a write and its watchers need the same previous value.
+/// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most queries
+/// repeat: all records share the upper branches, and a write and its watchers need the same previous value.
 final class ResidentPages {
     private static let capacity = 8_192
 

@@ -79,7 +79,7 @@ package final class LoadedPlugin: @unchecked Sendable {
 
     /// Whether its `admit_mutate` hook sees the keys that the member deletes by itself. Only a plugin that writes can do
     /// anything about them, and they have no caller that a binding could match.
-    var followsEnds: Bool {
+    var subscribesToEnds: Bool {
         hooks.contains(.admitMutate) && !manifest.writes.isEmpty && admissionRPCs.contains(.leaseExpire)
             && match.users == nil && match.roles == nil
     }

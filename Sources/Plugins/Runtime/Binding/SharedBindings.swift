@@ -68,12 +68,12 @@ package struct SharedBindings: Sendable {
     }
 
     /// The keys whose end its plugins may have to see, for a member that cannot load them.
-    package var followedKeys: [FollowedKeys] {
+    package var keySubscriptions: [KeySubscription] {
         bindings.filter { $0.mode == .enforce }.compactMap { binding in
             guard let manifest = packages[binding.name].flatMap({ try? PluginManifest($0) }),
                 manifest.hooks.contains(.admitMutate), !manifest.writes.isEmpty
             else { return nil }
-            return FollowedKeys(
+            return KeySubscription(
                 plugin: binding.id, prefixes: manifest.match.overridden(by: binding.match).prefixes ?? [])
         }
     }

@@ -30,19 +30,19 @@ package final class EventHooks {
     /// Creates the VMs, which open their sinks. A file has only one sink, so call ``shutdown()`` on an old object
     /// first.
     ///
-    /// - Parameter onSinkRoom: called on any thread when a full sink has capacity again, see ``deliveries(_:)``.
+    /// - Parameter onSinkCapacity: called on any thread when a full sink has capacity again, see ``deliveries(_:)``.
     /// - Throws: the first plugin whose VM cannot be created, for example because its sink cannot be opened.
     package convenience init(
-        _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkRoom: (@Sendable () -> Void)? = nil
+        _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkCapacity: (@Sendable () -> Void)? = nil
     ) throws(PluginError) {
-        try self.init(preparing: set, onSinkRoom: onSinkRoom)
+        try self.init(preparing: set, onSinkCapacity: onSinkCapacity)
         try start(storeView: storeView)
     }
 
     /// Creates the VMs but opens no sink. So any thread can run the `init` hooks while the old object still works.
-    package init(preparing set: PluginSet, onSinkRoom: (@Sendable () -> Void)? = nil) throws(PluginError) {
+    package init(preparing set: PluginSet, onSinkCapacity: (@Sendable () -> Void)? = nil) throws(PluginError) {
         self.set = set
-        let scope = HookScope(environment: set.environment, storeView: nil, onSinkRoom: onSinkRoom)
+        let scope = HookScope(environment: set.environment, storeView: nil, onSinkCapacity: onSinkCapacity)
         self.scope = scope
         var vms: [PluginVM?] = []
         for plugin in set.plugins {

@@ -13,7 +13,7 @@ package struct HookNotes {
     package var annotations: [(name: String, value: String)] = []
     /// From `req:set_class`.
     var requestClass: RequestClass?
-    var requirements: [HookRequirement] = []
+    var preconditions: [HookPrecondition] = []
     /// The writes that the hook has added.
     var added: [PluginOp] = []
     var addedIndex = WriteIndex()
@@ -49,7 +49,7 @@ package struct HookNotes {
         if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
         if !warnings.isEmpty { warnings.removeAll() }
         if !annotations.isEmpty { annotations.removeAll() }
-        if !requirements.isEmpty { requirements.removeAll() }
+        if !preconditions.isEmpty { preconditions.removeAll() }
         if !added.isEmpty { added.removeAll() }
         if requestClass != nil { requestClass = nil }
         if refusal != nil { refusal = nil }

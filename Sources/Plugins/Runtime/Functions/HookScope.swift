@@ -7,7 +7,7 @@ package final class HookScope {
     let environment: PluginEnvironment
     weak var storeView: (any PluginStoreView)?
     /// Called on any thread when a sink that was full has capacity again.
-    let onSinkRoom: (@Sendable () -> Void)?
+    let onSinkCapacity: (@Sendable () -> Void)?
     /// Whether its hooks only evaluate dry runs. They then change nothing outside their VM, and are not counted.
     let isDryRun: Bool
 
@@ -32,9 +32,9 @@ package final class HookScope {
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []
 
-    /// Number and bytes of the requirements of earlier hooks for the same request.
-    var earlierRequirements = 0
-    var earlierRequirementBytes = 0
+    /// Number and bytes of the preconditions of earlier hooks for the same request.
+    var earlierPreconditions = 0
+    var earlierPreconditionBytes = 0
     /// The bytes of all added writes of the request.
     var addedBytes = 0
 
@@ -65,14 +65,14 @@ package final class HookScope {
 
     package init(
         environment: PluginEnvironment, storeView: (any PluginStoreView)?, isDryRun: Bool = false,
-        onSinkRoom: (@Sendable () -> Void)? = nil
+        onSinkCapacity: (@Sendable () -> Void)? = nil
     ) {
         RecordField.declaration
         guard let view = moonraft_view_create() else { preconditionFailure("out of memory for a view") }
         self.view = view
         self.environment = environment
         self.storeView = storeView
-        self.onSinkRoom = onSinkRoom
+        self.onSinkCapacity = onSinkCapacity
         self.isDryRun = isDryRun
     }
 

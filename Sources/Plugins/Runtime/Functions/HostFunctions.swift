@@ -124,7 +124,7 @@ final class HostFunctions {
         case .requestWarn: try RequestFunctions.warn(call, context)
         case .requestSetClass: try RequestFunctions.setClass(call, context)
         case .requestAnnotate: try RequestFunctions.annotate(call, context)
-        case .requestRequire, .opRequire: try RequirementFunctions.require(function, call, context)
+        case .requestRequire, .opRequire: try PreconditionFunctions.require(function, call, context)
         case .kvPut, .kvDelete, .opPut, .opDelete: try WriteFunctions.add(function, call, context)
         case .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit, .opSetTTL:
             try RequestFunctions.set(function, call, context)

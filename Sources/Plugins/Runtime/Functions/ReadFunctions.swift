@@ -19,7 +19,7 @@ enum ReadFunctions {
             switch error {
             case .needsAppliedState: moonraft_vm_stop(call.vm)
             case .tooManyReads:
-                throw context.scope.refuse("it reads more than \(Additions.maxReads) keys and ranges")
+                throw context.scope.refuse("it reads more than \(PluginWriteSet.maxReads) keys and ranges")
             case .noSuchRevision: throw HostError("the store does not have this revision; it may have been compacted")
             case .rangeTooWide: throw HostError("the range has more than \(maxCount) keys")
             case .compareTooWide:

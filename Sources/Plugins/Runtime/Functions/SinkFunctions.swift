@@ -101,7 +101,7 @@ package final class SinkFunctions {
             throw HostError("cannot open the sink \(opened.options.path): \(error.message)")
         }
         if let delivery = opened.sink?.delivery {
-            delivery.onRoom(context.scope.onSinkRoom)
+            delivery.onCapacity(context.scope.onSinkCapacity)
             context.plugin.shared.follow(delivery)
         }
     }

@@ -15,10 +15,10 @@ package final class HookChain {
     package internal(set) var records: [DecisionRecord] = []
 
     /// What the hooks since ``beginRequest(hasReadIndex:)`` require.
-    private var requirements: [RequestRequirements.Item] = [] {
+    private var preconditions: [RequestPreconditions.Item] = [] {
         didSet {
-            scope.earlierRequirements = requirements.count
-            scope.earlierRequirementBytes = requirements.reduce(0) { $0 + $1.requirement.bytes }
+            scope.earlierPreconditions = preconditions.count
+            scope.earlierPreconditionBytes = preconditions.reduce(0) { $0 + $1.precondition.bytes }
         }
     }
 
@@ -74,7 +74,7 @@ package final class HookChain {
     /// The state of a request while one of its hooks waits. Other requests use the chain in the meantime.
     package struct Suspension {
         fileprivate let position: Position
-        fileprivate let requirements: [RequestRequirements.Item]
+        fileprivate let preconditions: [RequestPreconditions.Item]
         fileprivate let reads: ReadSet?
         fileprivate let pending: PendingWrites?
         package let sideEffects: SideEffects
@@ -178,7 +178,7 @@ package final class HookChain {
         resumed = nil
         start = .first
         records = []
-        if !requirements.isEmpty { requirements = [] }
+        if !preconditions.isEmpty { preconditions = [] }
     }
 
     /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it after
@@ -193,14 +193,14 @@ package final class HookChain {
     }
 
     /// The plugins that follow the ends of keys, and have rejected the request, have failed, or were skipped.
-    package var missingFollowers: [String] {
+    package var missingSubscribers: [String] {
         records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)
-            .filter { set[$0]?.mode == .enforce && set[$0]?.followsEnds == true }
+            .filter { set[$0]?.mode == .enforce && set[$0]?.subscribesToEnds == true }
     }
 
-    /// The plugins' requirements for the request; nil if they require nothing. Call it after the last hook.
-    package var requestRequirements: RequestRequirements? {
-        requirements.isEmpty ? nil : RequestRequirements(requirements)
+    /// The plugins' preconditions for the request; nil if they require nothing. Call it after the last hook.
+    package var requestPreconditions: RequestPreconditions? {
+        preconditions.isEmpty ? nil : RequestPreconditions(preconditions)
     }
 
     /// The tracked reads of the request; nil if there are none.
@@ -209,7 +209,7 @@ package final class HookChain {
     /// Returns the state of the request after a chain has returned ``Decision/wait(for:)``.
     package func suspend() -> Suspension {
         Suspension(
-            position: stop, requirements: requirements, reads: scope.reads, pending: scope.pending,
+            position: stop, preconditions: preconditions, reads: scope.reads, pending: scope.pending,
             sideEffects: sideEffects, records: records, replay: scope.replay)
     }
 
@@ -218,7 +218,7 @@ package final class HookChain {
         beginRequest(pending: suspension.pending, earlier: suspension.sideEffects)
         scope.reads = suspension.reads
         start = suspension.position
-        requirements = suspension.requirements
+        preconditions = suspension.preconditions
         records = suspension.records
         resumed = suspension.replay
     }
@@ -265,7 +265,7 @@ package final class HookChain {
         let chain = chain(hook)
         for position in first..<chain.count {
             let link = chain[position]
-            if request.isForced, hook != .admitMutate || !link.plugin.followsEnds {
+            if request.isForced, hook != .admitMutate || !link.plugin.subscribesToEnds {
                 if !isShown { scope.request = request }
                 if let decision = runOnAddedWrites(hook, link, position, &warnings, identity) { return decision }
                 continue
@@ -354,14 +354,14 @@ package final class HookChain {
             return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
         }
         switch outcome {
-        case .allowed: keepRequirements(of: link, hook)
+        case .allowed: keepPreconditions(of: link, hook)
         case .rejected, .failed: if restsOnPendingWrites(link.plugin) { return .wait(for: .appliedState) }
         }
         if case .failed(_, _, isExcused: true) = outcome { link.breaker.failed(now: clock.monotonic()) }
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
         keepsChanges = ruling.keepsChanges
         carryOut(ruling, hook, link, &warnings)
-        // The keys end anyway, and `missingFollowers` names the plugin. But it may have rejected what another one has added.
+        // The keys end anyway, and `missingSubscribers` names the plugin. But it may have rejected what another one has added.
         let isIgnored = scope.request.isForced && !scope.request.added.contains(where: link.plugin.covers)
         return isIgnored ? nil : ruling.denial.map(Decision.deny)
     }
@@ -409,10 +409,10 @@ package final class HookChain {
         note(plugin, hook, ruling.verdict, vm: link.vm, text: ruling.reason)
     }
 
-    private func keepRequirements(of link: Link, _ hook: PluginHook) {
-        if scope.notes.requirements.isEmpty { return }
-        requirements += scope.notes.requirements.map {
-            RequestRequirements.Item(requirement: $0, plugin: link.plugin, hook: hook, counters: link.vm.counters)
+    private func keepPreconditions(of link: Link, _ hook: PluginHook) {
+        if scope.notes.preconditions.isEmpty { return }
+        preconditions += scope.notes.preconditions.map {
+            RequestPreconditions.Item(precondition: $0, plugin: link.plugin, hook: hook, counters: link.vm.counters)
         }
     }
 

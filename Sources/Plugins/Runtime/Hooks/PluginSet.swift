@@ -216,9 +216,9 @@ package final class PluginSet: Sendable {
     package subscript(id: String) -> LoadedPlugin? { plugins.first { $0.id == id } }
 
     /// The keys whose end the enforced plugins must see.
-    package var followedKeys: [FollowedKeys] {
-        plugins.filter { $0.mode == .enforce && $0.followsEnds }.map { plugin in
-            FollowedKeys(plugin: plugin.id, prefixes: plugin.prefixes)
+    package var keySubscriptions: [KeySubscription] {
+        plugins.filter { $0.mode == .enforce && $0.subscribesToEnds }.map { plugin in
+            KeySubscription(plugin: plugin.id, prefixes: plugin.prefixes)
         }
     }
 

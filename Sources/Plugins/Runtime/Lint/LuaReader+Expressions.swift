@@ -104,8 +104,8 @@ extension LuaReader {
             let name = try name()
             let meaning = vocabulary.method(name, of: owner, hook: hook)
             note(line, meaning.problem)
-            if name == "require", case .object("req") = owner, isAtRequirement {
-                try requirement()
+            if name == "require", case .object("req") = owner, isAtPrecondition {
+                try preconditionTable()
                 return .unknown
             }
             let count = try arguments().count

@@ -17,7 +17,7 @@ package final class ReadSet {
     init(revision: Int64) { self.revision = revision }
 
     /// What the keys of an ending lease add to the limits on reads and writes.
-    var extraLimit: Int { endingKeys.count * Additions.maxMoreForEachLeaseKey }
+    var extraLimit: Int { endingKeys.count * PluginWriteSet.maxMoreForEachLeaseKey }
 
     /// Adds that a lease has exactly these keys.
     func add(lease: Int64, _ keys: LeaseKeys, by plugin: String) {
@@ -42,7 +42,7 @@ package final class ReadSet {
     func add(_ read: TrackedRead, by plugin: String) -> Bool {
         if case .unchanged(keys: 1, _) = read.expectation, read.rangeEnd.isEmpty, isEnding(read.key) { return true }
         guard known.insert(read).inserted else { return true }
-        guard reads.count < Additions.maxReads + extraLimit else {
+        guard reads.count < PluginWriteSet.maxReads + extraLimit else {
             known.remove(read)
             return false
         }

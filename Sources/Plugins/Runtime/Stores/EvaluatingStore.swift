@@ -1,7 +1,7 @@
 import MoonraftMVCC
 import MoonraftStateMachine
 
-/// A store that plugins read through `kv`, and that evaluates requirements as a member does.
+/// A store that plugins read through `kv`, and that evaluates preconditions as a member does.
 package class EvaluatingStore: PolicyStoreView {
     let machine: StateMachine
     let reader: any RecordReader
@@ -43,15 +43,15 @@ package class EvaluatingStore: PolicyStoreView {
         EvaluatingStore(store: MVCCStore(), reader: NoRecords(), written: { _ in (nil, PluginClock.system.now()) })
     }
 
-    /// The requirements that the request would not meet now, as in `ApplyResult.unmet`.
-    package func unmet(_ requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
-        unmet(encoded: requirements.encoded, of: requirements, by: request)
+    /// The preconditions that the request would not meet now, as in `ApplyResult.unmet`.
+    package func unmet(_ preconditions: RequestPreconditions, by request: PluginRequest) -> [Int] {
+        unmet(encoded: preconditions.encoded, of: preconditions, by: request)
     }
 
-    /// Whether requirements that the request meets with short leases could fail with the leases that it really had.
-    package func dependsOnUnknownLease(_ requirements: RequestRequirements, _ request: PluginRequest) -> Bool {
+    /// Whether preconditions that the request meets with short leases could fail with the leases that it really had.
+    package func dependsOnUnknownLease(_ preconditions: RequestPreconditions, _ request: PluginRequest) -> Bool {
         withKeptLeases(request).ops.contains { $0.kind == .put && $0.lease != 0 && lease($0.lease) == .unknown }
-            && !unmet(encoded: requirements.encodedAgainstLeases, of: requirements, by: request).isEmpty
+            && !unmet(encoded: preconditions.encodedAgainstLeases, of: preconditions, by: request).isEmpty
     }
 
     /// A placeholder for the lease of a key that this store lacks.
@@ -67,12 +67,12 @@ package class EvaluatingStore: PolicyStoreView {
         return request
     }
 
-    private func unmet(encoded: [UInt8], of requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
-        withCommand(for: request, requirements) { command in
+    private func unmet(encoded: [UInt8], of preconditions: RequestPreconditions, by request: PluginRequest) -> [Int] {
+        withCommand(for: request, preconditions) { command in
             encoded.withUnsafeBytes { encoded in
                 command.body.withUnsafeBytes { body in
                     guard
-                        let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.additions)
+                        let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.writeSet)
                     else { preconditionFailure("requirements that a hook made are malformed") }
                     return verdict.unmet
                 }
@@ -82,10 +82,10 @@ package class EvaluatingStore: PolicyStoreView {
 
     /// Runs `body` inside a batch of the store, in which the leases of the request exist.
     func withCommand<Result>(
-        for original: PluginRequest, _ requirements: RequestRequirements?, _ body: (RequestCommand) -> Result
+        for original: PluginRequest, _ preconditions: RequestPreconditions?, _ body: (RequestCommand) -> Result
     ) -> Result {
         let request = withKeptLeases(original)
-        let command = RequestCommand(request, requirements) { seconds in
+        let command = RequestCommand(request, preconditions) { seconds in
             lastSharedLease += 1
             return SharedLease(id: lastSharedLease, ttlSeconds: seconds, lifetimeSeconds: seconds)
         }

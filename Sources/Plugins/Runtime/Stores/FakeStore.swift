@@ -99,12 +99,12 @@ package final class FakeStore: EvaluatingStore {
     }
 
     /// Applies a request after its hooks, as a member does.
-    package func apply(_ request: PluginRequest, _ requirements: RequestRequirements?) -> ApplyResult {
-        let result = withCommand(for: request, requirements) { command in
-            for lease in command.additions?.leases ?? [] {
+    package func apply(_ request: PluginRequest, _ preconditions: RequestPreconditions?) -> ApplyResult {
+        let result = withCommand(for: request, preconditions) { command in
+            for lease in command.writeSet?.leases ?? [] {
                 ends[lease.id] = times.clock() + Double(lease.lifetimeSeconds)
             }
-            return apply(command.entry(requiring: requirements?.encoded))
+            return apply(command.entry(requiring: preconditions?.encoded))
         }
         if request.endsLease, result.error == nil { forget(request.lease) }
         if result.events != nil { times.byRevision[revision] = times.clock() }

@@ -6,16 +6,16 @@ import MoonraftWire
 package struct RequestCommand {
     let kind: Command.Kind
     let body: [UInt8]
-    let additions: Additions?
+    let writeSet: PluginWriteSet?
     private let isForced: Bool
 
     /// A test can name any position in a branch. The positions before it are filled.
     private static let lastPosition = 1024
 
     /// - Parameter lease: chooses the lease for a lifetime in seconds.
-    package init(_ original: PluginRequest, _ requirements: RequestRequirements?, lease: (Int64) -> SharedLease) {
+    package init(_ original: PluginRequest, _ preconditions: RequestPreconditions?, lease: (Int64) -> SharedLease) {
         var request = original
-        additions = request.additions(reads: nil, requirements: requirements) { seconds, _ in lease(seconds) }
+        writeSet = request.writeSet(reads: nil, preconditions: preconditions) { seconds, _ in lease(seconds) }
         let own = request.ops.filter { $0.author == nil && $0.kind != .leaseKey && $0.kind != .watch }
         isForced = request.isForced
         if request.endsLease {
@@ -31,11 +31,11 @@ package struct RequestCommand {
         }
     }
 
-    /// The entry, with encoded requirements if there are any.
-    package func entry(requiring requirements: [UInt8]?, origin: Command.Origin = .client) -> [UInt8] {
+    /// The entry, with encoded preconditions if there are any.
+    package func entry(requiring preconditions: [UInt8]?, origin: Command.Origin = .client) -> [UInt8] {
         let command = Command.encode(kind: kind, origin: isForced ? .core : origin, body: body)
-        let entry = requirements.map { Command.requiring($0, for: command) } ?? command
-        return additions.map { Command.adding($0.encoded, to: entry) } ?? entry
+        let entry = preconditions.map { Command.requiring($0, for: command) } ?? command
+        return writeSet.map { Command.adding($0.encoded, to: entry) } ?? entry
     }
 
     private typealias Placed = (path: ArraySlice<Substring>, op: PluginOp)

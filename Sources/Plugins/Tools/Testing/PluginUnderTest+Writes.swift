@@ -89,14 +89,14 @@ extension PluginUnderTest {
             &request, identity, script: script, ending: ending, asksAuthz: !request.isForced)
         var record = loop.records.last
         if let record { note(record.hook, loop.lastStatistics(0)) }
-        if request.isForced, !loop.missingFollowers.isEmpty {
+        if request.isForced, !loop.missingSubscribers.isEmpty {
             record = loop.records.first
             decision = .deny(RPCStatus(.failedPrecondition, "the plugin has missed the keys"))
         }
         if case .allow(let warnings) = decision {
-            let requirements = loop.requestRequirements
-            let applied = apply(request, requirements)
-            let outcome = requirements?.failed(applied?.unmet ?? [], request, identity)
+            let preconditions = loop.requestPreconditions
+            let applied = apply(request, preconditions)
+            let outcome = preconditions?.failed(applied?.unmet ?? [], request, identity)
             let failure = outcome?.denial ?? applied?.error.map { RPCStatus(.failedPrecondition, $0.message) }
             decision = failure.map(Decision.deny) ?? .allow(warnings: warnings + (outcome?.warnings ?? []))
             record = outcome?.decisions.first ?? record
@@ -115,7 +115,7 @@ extension PluginUnderTest {
     }
 
     /// - Returns: nil if the request writes no keys.
-    private func apply(_ request: PluginRequest, _ requirements: RequestRequirements?) -> ApplyResult? {
+    private func apply(_ request: PluginRequest, _ preconditions: RequestPreconditions?) -> ApplyResult? {
         switch request.rpc {
         case .leaseGrant:
             store.grant(request.lease, PluginLease(ttl: request.ttl, remaining: request.ttl, keyCount: 0, keys: []))
@@ -123,7 +123,7 @@ extension PluginUnderTest {
             guard var lease = store.leases[request.lease] else { break }
             lease.remaining = lease.ttl
             store.grant(request.lease, lease)
-        default: if request.isWrite { return store.apply(request, requirements) }
+        default: if request.isWrite { return store.apply(request, preconditions) }
         }
         return nil
     }

@@ -180,8 +180,8 @@ final class PluginUnderTest {
         var record = loop.records.last
         if record != nil && record?.verdict != .skipped { note(hook, loop.lastStatistics(0)) }
         let notes = record?.detail?.annotations ?? []
-        if case .allow(let warnings) = decision, request.isWrite, let requirements = loop.requestRequirements {
-            let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
+        if case .allow(let warnings) = decision, request.isWrite, let preconditions = loop.requestPreconditions {
+            let outcome = preconditions.failed(store.unmet(preconditions, by: request), request, identity)
             decision =
                 outcome.denial.map(Decision.deny)
                 ?? .allow(warnings: warnings + outcome.warnings)

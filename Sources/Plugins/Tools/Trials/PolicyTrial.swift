@@ -43,7 +43,7 @@ package final class PolicyTrial {
     ///     their own. Without one, the package is bound to everything.
     ///   - directory: the directory of files that the bindings name.
     ///   - asksAuthz: whether callers are known.
-    ///   - store: the store that the policy reads, and that its requirements are checked against.
+    ///   - store: the store that the policy reads, and that its preconditions are checked against.
     package init(
         path: String, bindings: [TOMLTable], directory: String, asksAuthz: Bool, store: EvaluatingStore
     ) throws(PluginError) {
@@ -178,15 +178,15 @@ package final class PolicyTrial {
             waitsForLease = true
             return nil
         }
-        if decision.isAllowed, request.isWrite, let requirements = chain.requestRequirements {
+        if decision.isAllowed, request.isWrite, let preconditions = chain.requestPreconditions {
             hasSetConditions = true
-            let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
+            let outcome = preconditions.failed(store.unmet(preconditions, by: request), request, identity)
             if outcome.denial != nil, let record = outcome.decisions.first {
                 return Finding(
                     verdict: .refused, plugin: record.plugin.id, hook: record.hook.name,
                     text: record.detail?.text ?? "")
             }
-            waitsForLease = store.dependsOnUnknownLease(requirements, request)
+            waitsForLease = store.dependsOnUnknownLease(preconditions, request)
         }
         if !decision.isAllowed, let record = chain.records.last {
             return Finding(

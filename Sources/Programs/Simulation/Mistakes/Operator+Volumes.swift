@@ -88,7 +88,7 @@ extension Simulation {
         meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
         meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
         meta.raiseRevisionByClock(memberCount: voters.count, time: wallClockMicroseconds)
-        meta.begin(meta.history.restored(), members: voters)
+        meta.begin(meta.lineage.restored(), members: voters)
         var state = backup
         state.revisionBeforeRestore = ledger.highestRevision
         for bucket in [StateBucket.members, .membersRemoved, .alarm] { state.clear(bucket) }

@@ -84,7 +84,7 @@ extension Simulation {
         return .heal(routes)
     }
 
-    /// From now on the history may fork, and only the rules are checked.
+    /// From now on the lineage may fork, and only the rules are checked.
     func allowForks() { strict = nil }
 
     // MARK: Membership

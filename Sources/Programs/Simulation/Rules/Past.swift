@@ -28,7 +28,7 @@ struct Past {
     /// Whether this copy is the other one, or a later state of it.
     func continues(_ other: Past) -> Bool { writes.starts(with: other.writes) }
 
-    /// Whether the two belong to different histories.
+    /// Whether the two belong to different lineages.
     func diverges(from other: Past) -> Bool { !continues(other) && !other.continues(self) }
 
     /// The writes of this copy that the other one lacks.

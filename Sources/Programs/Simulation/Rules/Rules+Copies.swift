@@ -11,7 +11,7 @@ extension Simulation {
             "member \(member.id) gives up its data, although its side has a leader")
     }
 
-    /// A member takes no other history for its own when that says that it was removed.
+    /// A member takes no other lineage for its own when that says that it was removed.
     func checkRemoval(of member: SimulatedMember, _ process: MemberProcess) {
         checker.require(
             process.removalReporter.map(past(of: process).diverges) != true,
@@ -45,7 +45,7 @@ extension Simulation {
             "member \(member.id) is the last voter, and its database is damaged")
     }
 
-    /// An alarm tells of acknowledged writes that the serving history lacks, if a member that runs has them. A restore drops
+    /// An alarm tells of acknowledged writes that the serving lineage lacks, if a member that runs has them. A restore drops
     /// writes on purpose.
     func checkLostWritesAreReported(by leader: SimulatedMember, _ process: MemberProcess) {
         guard !process.replica.machine.alarms.contains(where: { $0.type == .otherHistory }) else { return }

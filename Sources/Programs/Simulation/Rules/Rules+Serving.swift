@@ -1,4 +1,4 @@
-// Who may serve. After a mistake of the operator there may be several histories, and `Checker` no longer applies. The rules
+// Who may serve. After a mistake of the operator there may be several lineages, and `Checker` no longer applies. The rules
 // in this directory hold even then, and are checked in every run.
 
 import MoonraftMVCC
@@ -27,7 +27,7 @@ extension Simulation {
         ledger.acknowledge(operation, revision: revision)
     }
 
-    /// A member that answers a linearizable read has the history of its leader.
+    /// A member that answers a linearizable read has the lineage of its leader.
     func checkRead(on member: SimulatedMember, _ process: MemberProcess) {
         guard mistake != nil, process.replica.serving == .yes, let id = process.replica.leader,
             let leader = self.member(id),
@@ -83,8 +83,8 @@ extension Simulation {
             replica.serving != .yes, "member \(member.id) serves, although its disk has stalled since \(since) ns")
     }
 
-    /// Of two histories at most one serves. It applies once they have had time to meet.
-    func checkOneHistoryServes() {
+    /// Of two lineages at most one serves. It applies once they have had time to meet.
+    func checkOneLineageServes() {
         let serving = members.compactMap { member in
             member.servesClients
                 ? member.process.map { (id: member.id, hasLeader: $0.replica.leader != nil, past: past(of: $0)) } : nil

@@ -28,7 +28,7 @@ struct PluginRun: ClientCommand {
             """)
 
     static let isDangerous = true
-    /// Each question leaves an audit record.
+    /// Each query leaves an audit record.
     private static let pauses = Backoff(first: .milliseconds(100), max: .seconds(1))
     /// How long the cluster may be without an answer, for example during an election.
     private static let maxSilence = Duration.seconds(60)
@@ -113,5 +113,5 @@ extension JobRunStatus: Report {
         output.line(Columns.line(sentence))
     }
 
-    func json(_ style: OutputStyle) -> JSONValue { json }
+    func json(_ style: OutputStyle) -> JSONOutput { json }
 }

@@ -29,7 +29,7 @@ private struct VersionReport: Report {
         output.line("API version: \(Program.apiVersion)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("version", .string(Program.version))
         object.set("api_version", .string(Program.apiVersion))

@@ -184,7 +184,7 @@ struct ContextListReport: Report {
             rows: file.contexts.map { [$0.name == file.current ? "*" : "", $0.name, $0.place, $0.user] })
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .array(
             file.contexts.map { context in
                 var object = JSONObject()

@@ -40,10 +40,10 @@ struct DoctorReport: Report {
             })
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("findings", .array(diagnosis.findings.map(\.json)))
-        let members = diagnosis.members.map { member -> JSONValue in
+        let members = diagnosis.members.map { member -> JSONOutput in
             var object = JSONObject()
             object.set("ID", .id(member.id))
             object.set("name", .string(member.name))
@@ -64,7 +64,7 @@ extension Moonraftpb_Finding {
         return palette.paint("\(severity)".uppercased(), color) + " " + Columns.line(place + text)
     }
 
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.set("check", .string(check))
         object.set("severity", .string("\(severity)"))

@@ -46,7 +46,7 @@ extension Moonraftpb_DryRunResponse: Report {
         return words.joined(separator: " ")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("code", .integer(Int64(code)))
         object.unlessEmpty("message", message)
@@ -54,16 +54,16 @@ extension Moonraftpb_DryRunResponse: Report {
         object.unlessEmpty("writes", writes.map(Self.json))
         object.unlessZero("more_writes", moreWrites)
         object.unlessEmpty("result", result)
-        object.unlessEmpty("warnings", warnings.map(JSONValue.string))
+        object.unlessEmpty("warnings", warnings.map(JSONOutput.string))
         object.unlessEmpty(
             "decisions",
             decisions.map {
-                JSONValue(texts: ["plugin": $0.plugin, "hook": $0.hook, "verdict": $0.verdict, "text": $0.text])
+                JSONOutput(texts: ["plugin": $0.plugin, "hook": $0.hook, "verdict": $0.verdict, "text": $0.text])
             })
         return .object(object)
     }
 
-    private static func json(_ write: Moonraftpb_DryRunWrite) -> JSONValue {
+    private static func json(_ write: Moonraftpb_DryRunWrite) -> JSONOutput {
         var object = JSONObject()
         object.set("kind", .string(write.isDelete ? "delete_range" : "put"))
         object.unlessEmpty("key", write.key)

@@ -61,7 +61,7 @@ extension Moonraftpb_HistoryResponse: Report {
             })
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty(
             "versions",

@@ -52,7 +52,7 @@ extension Moonraftpb_PluginsResponse: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .array(
             failures.map { failure in
                 let texts = [
@@ -61,9 +61,9 @@ extension Moonraftpb_PluginsResponse: Report {
                     "hook": failure.hook, "rpc": failure.rpc, "subject": failure.subject, "user": failure.user,
                     "error": failure.error,
                 ]
-                var fields = texts.mapValues(JSONValue.string)
-                fields["traceback"] = .array(failure.traceback.map(JSONValue.string))
-                return JSONValue(sorted: fields)
+                var fields = texts.mapValues(JSONOutput.string)
+                fields["traceback"] = .array(failure.traceback.map(JSONOutput.string))
+                return JSONOutput(sorted: fields)
             })
     }
 }

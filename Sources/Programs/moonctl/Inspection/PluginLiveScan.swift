@@ -88,7 +88,8 @@ struct PluginLiveScan: ClientCommand {
         if json {
             let key = String(decoding: finding.key, as: UTF8.self)
             output.line(
-                JSONValue(texts: ["key": key, "plugin": finding.plugin, "verdict": verdict, "text": finding.text]).text)
+                JSONOutput(texts: ["key": key, "plugin": finding.plugin, "verdict": verdict, "text": finding.text]).text
+            )
         } else {
             output.line(
                 Columns.line("put \(GoText.quote(finding.key)): \(verdict) by \(finding.plugin): \(finding.text)"))
@@ -100,7 +101,7 @@ struct PluginLiveScan: ClientCommand {
         var output = Output()
         if json {
             output.line(
-                JSONValue(sorted: [
+                JSONOutput(sorted: [
                     "keys": .integer(scanned), "findings": .integer(Int64(found)), "unknown": .integer(unknown),
                 ]).text)
         } else {

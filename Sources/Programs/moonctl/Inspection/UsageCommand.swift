@@ -99,7 +99,7 @@ extension Moonraftpb_UsageResponse: Report {
         return Table(headings: ["prefix", "keys", "live bytes", "history bytes", "changes"], rows: rows(root))
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("db_size", .integer(dbSize))
         object.set("db_size_in_use", .integer(dbSizeInUse))
@@ -119,7 +119,7 @@ extension Moonraftpb_UsageNode {
 
     fileprivate var sizes: [String] { [liveBytes, historyBytes].map(Moonraftpb_UsageResponse.size) }
 
-    fileprivate var json: JSONValue {
+    fileprivate var json: JSONOutput {
         var fields = JSONObject()
         fields.set(isKey ? "key" : "prefix", .bytes(name))
         if !object.isEmpty { fields.set("object", .string(object)) }

@@ -18,7 +18,7 @@ extension Etcdserverpb_AlarmResponse: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty(
             "alarms",

@@ -13,7 +13,7 @@ extension Etcdserverpb_AuthStatusResponse: Report {
         output.line("AuthRevision: \(authRevision)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("enabled", enabled)
         object.unlessZero("authRevision", authRevision)
@@ -47,7 +47,7 @@ struct AuthChangeReport<Response: AuthChangeResponse>: Report {
 
     func fields(_ output: inout Output) { output.fields(response.header) }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
@@ -59,7 +59,7 @@ extension Etcdserverpb_AuthUserListResponse: Report {
 
     func simple(_ output: inout Output, _ style: OutputStyle) { for user in users { output.line(user) } }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("users", users.map { .string($0) })
         return .object(object)
@@ -78,7 +78,7 @@ struct UserReport: Report {
         output.line("Roles:" + response.roles.map { " " + $0 }.joined())
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: response.hasHeader ? response.header : nil)
         object.unlessEmpty("roles", response.roles.map { .string($0) })
         return .object(object)
@@ -95,7 +95,7 @@ extension Etcdserverpb_AuthRoleListResponse: Report {
         output.line("\"Roles\" :" + roles.map { " " + GoText.quote($0) }.joined())
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("roles", roles.map { .string($0) })
         return .object(object)
@@ -128,7 +128,7 @@ struct RoleReport: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: response.hasHeader ? response.header : nil)
         object.unlessEmpty(
             "perm",

@@ -43,7 +43,7 @@ struct EndpointHealthReport: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .array(
             entries.map { entry in
                 var object = JSONObject()
@@ -84,7 +84,7 @@ struct EndpointStatusReport: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .array(
             entries.map { endpoint, status in
                 var object = JSONObject()
@@ -114,7 +114,7 @@ struct EndpointStatusReport: Report {
 
 extension Etcdserverpb_StatusResponse {
     /// Fields that only servers after 3.5 set come last.
-    fileprivate var json: JSONValue {
+    fileprivate var json: JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("version", version)
         object.unlessZero("dbSize", dbSize)
@@ -156,7 +156,7 @@ struct EndpointHashReport: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .array(
             entries.map { endpoint, hash in
                 var response = JSONObject(header: hash.hasHeader ? hash.header : nil)

@@ -19,7 +19,7 @@ extension Etcdserverpb_RangeResponse: Report {
         output.line("\"Count\" : \(count)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("kvs", .list(AnySequence(kvs.lazy.map(\.json))), isDefault: kvs.isEmpty)
         object.ifTrue("more", more)
@@ -39,7 +39,7 @@ extension Etcdserverpb_PutResponse: Report {
         if hasPrevKv { prevKv.fields(&output, prefix: "Prev") }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         if hasPrevKv { object.set("prev_kv", prevKv.json) }
         return .object(object)
@@ -54,7 +54,7 @@ extension Moonraftpb_CallResponse: Report {
         output.line("\"Result\" : \(result)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("result", .string(result))
         return .object(object)
@@ -73,7 +73,7 @@ extension Etcdserverpb_DeleteRangeResponse: Report {
         for kv in prevKvs { kv.fields(&output, prefix: "Prev") }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessZero("deleted", deleted)
         object.unlessEmpty("prev_kvs", prevKvs.map(\.json))
@@ -96,7 +96,7 @@ extension Etcdserverpb_TxnResponse: Report {
         for response in responses { response.report?.fields(&output) }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("succeeded", succeeded)
         object.unlessEmpty("responses", responses.map { $0.json(style) })
@@ -115,7 +115,7 @@ extension Etcdserverpb_ResponseOp {
         }
     }
 
-    fileprivate func json(_ style: OutputStyle) -> JSONValue {
+    fileprivate func json(_ style: OutputStyle) -> JSONOutput {
         let name =
             switch response {
             case .responseRange: "response_range"
@@ -150,7 +150,7 @@ extension Etcdserverpb_WatchResponse: Report {
     }
 
     /// The members of the Go client's own type. Unlike other types, it also shows empty members.
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("Header", header.json)
         object.set("Events", .array(events.map(\.json)))
@@ -180,7 +180,7 @@ extension Mvccpb_Event.EventType {
 }
 
 extension Mvccpb_Event {
-    fileprivate var json: JSONValue {
+    fileprivate var json: JSONOutput {
         var object = JSONObject()
         object.unlessZero("type", type.rawValue, type.text)
         if hasKv { object.set("kv", kv.json) }
@@ -211,7 +211,7 @@ extension Mvccpb_KeyValue {
         output.line("\"\(prefix)Lease\" : \(lease)")
     }
 
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.unlessEmpty("key", key)
         object.unlessZero("create_revision", createRevision)

@@ -16,7 +16,7 @@ extension Etcdserverpb_LeaseGrantResponse: Report {
         output.line("\"TTL\" : \(ttl)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
@@ -36,7 +36,7 @@ struct LeaseRevokeReport: Report {
 
     func fields(_ output: inout Output) { output.fields(response.header) }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
@@ -54,7 +54,7 @@ extension Etcdserverpb_LeaseKeepAliveResponse: Report {
         output.line("\"TTL\" : \(ttl)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
@@ -90,7 +90,7 @@ struct LeaseTimeReport: Report {
         for key in response.keys { output.line("\"Key\" : \(GoText.quote(key))") }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = response.header.members
         object.set("id", .lease(response.id))
         object.set("ttl", .integer(response.ttl))
@@ -113,7 +113,7 @@ extension Etcdserverpb_LeaseLeasesResponse: Report {
         for lease in leases { output.line("\"ID\" : \(lease.id)") }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set(
             "leases",

@@ -40,7 +40,7 @@ struct MemberAddReport: Report {
         ]
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: response.hasHeader ? response.header : nil)
         if response.hasMember { object.set("member", response.member.json) }
         object.unlessEmpty("members", response.members.map(\.json))
@@ -65,7 +65,7 @@ struct MemberChangeReport: Report {
         output.line("Member \(GoText.hex16(id)) \(what) cluster \(GoText.hex16(header.clusterID))")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("header", header.json)
         object.unlessEmpty("members", members.map(\.json))
@@ -88,7 +88,7 @@ struct MoveLeaderReport: Report {
             "Leadership transferred from \(from.hexadecimal) to \(to.hexadecimal)")
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
@@ -110,7 +110,7 @@ extension Etcdserverpb_MemberListResponse: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         if style.isHex {
             var head = JSONObject()
@@ -140,7 +140,7 @@ extension Etcdserverpb_MemberListResponse: Report {
 }
 
 extension Etcdserverpb_Member {
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.unlessZero("ID", id: id)
         object.unlessEmpty("name", name)
@@ -151,7 +151,7 @@ extension Etcdserverpb_Member {
     }
 
     /// With `--hex`, etcdctl spells one name differently.
-    fileprivate var hexJSON: JSONValue {
+    fileprivate var hexJSON: JSONOutput {
         var object = JSONObject()
         object.set("ID", .string(id.hexadecimal))
         object.set("name", .string(name))

@@ -31,7 +31,7 @@ struct PluginEntry: Sendable {
     let plugin: Plugin
 
     /// All information from the node. Both commands use it.
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.set("endpoint", .string(endpoint))
         object.set("id", .string(plugin.id))
@@ -73,17 +73,17 @@ struct ShadowComparison: Decodable, Sendable {
 
     var total: UInt64 { counts.values.reduce(0, &+) }
 
-    var json: JSONValue {
-        JSONValue(sorted: [
-            "counts": JSONValue(sorted: counts.mapValues { .unsigned($0) }),
-            "recent": .array(recent.map(JSONValue.init(texts:))),
+    var json: JSONOutput {
+        JSONOutput(sorted: [
+            "counts": JSONOutput(sorted: counts.mapValues { .unsigned($0) }),
+            "recent": .array(recent.map(JSONOutput.init(texts:))),
         ])
     }
 }
 
-extension JSONValue {
+extension JSONOutput {
     /// An object with its fields in the order of their names.
-    init(sorted fields: [String: JSONValue]) {
+    init(sorted fields: [String: JSONOutput]) {
         var object = JSONObject()
         for (name, value) in fields.sorted(by: { $0.key < $1.key }) { object.set(name, value) }
         self = .object(object)
@@ -93,20 +93,20 @@ extension JSONValue {
 }
 
 extension JobRunStatus {
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.set("number", .unsigned(number))
         object.set("state", .string(state.rawValue))
         object.set("steps", .unsigned(steps))
         object.set(counts: ["done": done, "total": total], texts: ["failure": failure])
         object.set("reported", .unsigned(reported))
-        object.set("findings", .array(findings.map { JSONValue(texts: ["key": $0.key, "text": $0.text]) }))
+        object.set("findings", .array(findings.map { JSONOutput(texts: ["key": $0.key, "text": $0.text]) }))
         return .object(object)
     }
 }
 
 extension ScriptStatus {
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.set(
             counts: ["calls": calls, "rejections": rejections, "failures": failures, "conflicts": conflicts],
@@ -120,12 +120,12 @@ extension ScriptStatus {
 }
 
 extension HookStatus {
-    var json: JSONValue {
+    var json: JSONOutput {
         var object = JSONObject()
         object.set(
             counts: ["conflicts": conflicts, "missed": missed],
             texts: ["warning": warning, "last_conflict_key": lastConflictKey])
-        object.unlessEmpty("missed_revisions", missedRevisions.map(JSONValue.integer))
+        object.unlessEmpty("missed_revisions", missedRevisions.map(JSONOutput.integer))
         return .object(object)
     }
 }

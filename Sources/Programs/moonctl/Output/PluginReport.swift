@@ -12,7 +12,7 @@ struct PluginReport: Report {
 
     func fields(_ output: inout Output) { for entry in entries { entry.fields(&output) } }
 
-    func json(_ style: OutputStyle) -> JSONValue { .array(entries.map(\.json)) }
+    func json(_ style: OutputStyle) -> JSONOutput { .array(entries.map(\.json)) }
 
     func table() -> Table {
         Table(

@@ -64,7 +64,7 @@ extension Moonraftpb_PluginListResponse: Report {
         Date(timeIntervalSince1970: Double(seconds)).formatted(.iso8601)
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("header", header.json)
         object.set(
@@ -98,7 +98,7 @@ extension Moonraftpb_PluginListResponse: Report {
         return .object(object)
     }
 
-    private static func json(_ activation: Moonraftpb_PluginActivation) -> JSONValue {
+    private static func json(_ activation: Moonraftpb_PluginActivation) -> JSONOutput {
         var object = JSONObject()
         object.set("id", .unsigned(activation.id))
         object.set("set", .unsigned(activation.set))

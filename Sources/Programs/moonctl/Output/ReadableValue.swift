@@ -20,13 +20,13 @@ indirect enum ReadableValue: Equatable {
     /// The only field of an object that represents bytes.
     static let binary = "base64"
 
-    init(_ value: JSONValue) {
+    init(_ value: JSONOutput) {
         switch value {
         case .null: self = .null
         case .bool(let value): self = .bool(value)
         case .integer(let value): self = .number("\(value)")
         case .unsigned(let value): self = .number("\(value)")
-        case .decimal(let value): self = .number(JSONValue.digits(value))
+        case .decimal(let value): self = .number(JSONOutput.digits(value))
         case .string(let value): self = .text(value)
         case .id(let id): self = id == 0 ? .null : .text(id.hexadecimal)
         case .lease(let id): self = id == 0 ? .null : .text(GoText.leaseID(id))

@@ -29,7 +29,7 @@ protocol Report {
 
     func simple(_ output: inout Output, _ style: OutputStyle)
     func fields(_ output: inout Output)
-    func json(_ style: OutputStyle) -> JSONValue
+    func json(_ style: OutputStyle) -> JSONOutput
     func table() -> Table
     func protobuf() throws -> [UInt8]
 }
@@ -108,7 +108,7 @@ extension Etcdserverpb_ResponseHeader {
         return object
     }
 
-    var json: JSONValue { .object(members) }
+    var json: JSONOutput { .object(members) }
 }
 
 extension JSONObject {

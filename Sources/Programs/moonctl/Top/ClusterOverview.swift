@@ -79,7 +79,7 @@ struct ClusterOverview: Sendable {
     /// Whether a member that does not report its state knows a leader.
     private(set) var hasUnknownLeader = false
 
-    init(_ state: [String: MemberHistory]) {
+    init(_ state: [String: MemberTimeSeries]) {
         let responses = state.values.filter { $0.failure == nil }.compactMap(\.new)
         // The most advanced member has the newest membership.
         let newest = responses.max {
@@ -94,17 +94,17 @@ struct ClusterOverview: Sendable {
         let leader = responses.first { $0.status.leader == $0.status.header.memberID && $0.status.raftTerm == term }
         var rest = state
         for known in newest?.members ?? [] {
-            let found = rest.first { endpoint, history in
-                history.new.map { $0.status.header.memberID == known.id } ?? known.isAt(endpoint)
+            let found = rest.first { endpoint, timeSeries in
+                timeSeries.new.map { $0.status.header.memberID == known.id } ?? known.isAt(endpoint)
             }
             if let found { rest[found.key] = nil }
             members.append(Self.member(known, found, leader))
         }
         // Endpoints that belong to no member, or about which nothing is known.
-        for (endpoint, history) in rest.sorted(by: { $0.key < $1.key }) {
-            if newest != nil, history.failure == nil { continue }
-            let role: Role = history.knowsLeader == nil ? .down : .up
-            members.append(Member(endpoint: endpoint, role: role, failure: history.failure ?? "no response yet"))
+        for (endpoint, timeSeries) in rest.sorted(by: { $0.key < $1.key }) {
+            if newest != nil, timeSeries.failure == nil { continue }
+            let role: Role = timeSeries.knowsLeader == nil ? .down : .up
+            members.append(Member(endpoint: endpoint, role: role, failure: timeSeries.failure ?? "no response yet"))
         }
         hasUnknownLeader = state.values.contains { $0.knowsLeader == true }
         addWork(Array(state.values))
@@ -121,14 +121,14 @@ struct ClusterOverview: Sendable {
     }
 
     private static func member(
-        _ known: Etcdserverpb_Member, _ found: (key: String, value: MemberHistory)?, _ leader: MemberSample?
+        _ known: Etcdserverpb_Member, _ found: (key: String, value: MemberTimeSeries)?, _ leader: MemberSample?
     ) -> Member {
         var member = Member()
         member.id = known.id
         member.name = known.name
         member.endpoint = found?.key ?? known.clientUrls.first ?? ""
         addLag(&member, found?.value.new, leader)
-        guard let history = found?.value, let sample = history.new, history.failure == nil else {
+        guard let timeSeries = found?.value, let sample = timeSeries.new, timeSeries.failure == nil else {
             member.failure = found?.value.failure ?? (known.name.isEmpty ? "not started yet" : "no response yet")
             if found?.value.knowsLeader != nil { member.role = .up }
             return member
@@ -143,15 +143,15 @@ struct ClusterOverview: Sendable {
         if member.quotaBytes == 0 {
             member.quotaBytes = metrics.count("etcd_server_quota_backend_bytes") ?? 0
         }
-        member.requestsPerSecond = history.rate("grpc_server_msg_received_total")
+        member.requestsPerSecond = timeSeries.rate("grpc_server_msg_received_total")
         member.areBackupsFailing = metrics.count("moonraft_backup_failing") == 1
         member.connections = metrics.count("moonraft_client_connections")
         member.watchers = metrics.count("etcd_debugging_mvcc_watcher_total")
         member.slowWatchers = metrics.count("etcd_debugging_mvcc_slow_watcher_total")
         member.pendingEvents = metrics.count("etcd_debugging_mvcc_pending_events_total")
-        member.processor = history.rate("process_cpu_seconds_total")
+        member.processor = timeSeries.rate("process_cpu_seconds_total")
         member.memoryBytes = metrics.count("process_resident_memory_bytes")
-        member.syncSeconds = history.histogram("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99)
+        member.syncSeconds = timeSeries.histogram("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99)
         return member
     }
 
@@ -168,28 +168,28 @@ struct ClusterOverview: Sendable {
 
     // MARK: Work
 
-    private mutating func addWork(_ histories: [MemberHistory]) {
-        let live = histories.filter { $0.failure == nil }
-        calls = Self.work(live, "etcd_server_request_duration_seconds", by: "type") { history, name in
-            history.rate("etcd_server_request_duration_seconds_count") {
+    private mutating func addWork(_ allTimeSeries: [MemberTimeSeries]) {
+        let live = allTimeSeries.filter { $0.failure == nil }
+        calls = Self.work(live, "etcd_server_request_duration_seconds", by: "type") { timeSeries, name in
+            timeSeries.rate("etcd_server_request_duration_seconds_count") {
                 $0["type"] == name && $0["success"] == "false"
             }
         }
         // etcd counts calls, but does not measure how long they take.
         if calls.isEmpty { calls = Self.counted(live) }
-        hooks = Self.work(live, "moonraft_plugin_duration_seconds", by: "plugin") { history, name in
-            history.rate("moonraft_plugin_denies_total") { $0["plugin"] == name }
+        hooks = Self.work(live, "moonraft_plugin_duration_seconds", by: "plugin") { timeSeries, name in
+            timeSeries.rate("moonraft_plugin_denies_total") { $0["plugin"] == name }
         }
         slowCalls = live.reduce(0) { $0 + ($1.rate("moonraft_slow_requests_total") ?? 0) }
     }
 
-    private static func counted(_ histories: [MemberHistory]) -> [Work] {
+    private static func counted(_ allTimeSeries: [MemberTimeSeries]) -> [Work] {
         let name = "grpc_server_handled_total"
-        let unary = histories.flatMap { $0.new?.metrics?[name] ?? [] }.filter { $0.labels["grpc_type"] == "unary" }
+        let unary = allTimeSeries.flatMap { $0.new?.metrics?[name] ?? [] }.filter { $0.labels["grpc_type"] == "unary" }
         return Set(unary.compactMap { $0.labels["grpc_method"] }).compactMap { method -> Work? in
             func rate(_ isWanted: ([String: String]) -> Bool) -> Double {
-                histories.reduce(0) { sum, history in
-                    sum + (history.rate(name) { $0["grpc_method"] == method && isWanted($0) } ?? 0)
+                allTimeSeries.reduce(0) { sum, timeSeries in
+                    sum + (timeSeries.rate(name) { $0["grpc_method"] == method && isWanted($0) } ?? 0)
                 }
             }
             let all = rate { _ in true }
@@ -202,14 +202,14 @@ struct ClusterOverview: Sendable {
 
     /// The work of all members by kind, the one that takes most time first.
     private static func work(
-        _ histories: [MemberHistory], _ name: String, by label: String,
-        failures: (MemberHistory, String) -> Double?
+        _ allTimeSeries: [MemberTimeSeries], _ name: String, by label: String,
+        failures: (MemberTimeSeries, String) -> Double?
     ) -> [Work] {
         var durations: [String: MetricSnapshot.Histogram] = [:]
         var rates: [String: Double] = [:]
-        for history in histories {
-            guard let seconds = history.seconds else { continue }
-            let histograms = history.histograms(name, by: label)
+        for timeSeries in allTimeSeries {
+            guard let seconds = timeSeries.seconds else { continue }
+            let histograms = timeSeries.histograms(name, by: label)
             durations.merge(histograms, uniquingKeysWith: +)
             rates.merge(histograms.mapValues { Double($0.count) / seconds }, uniquingKeysWith: +)
         }
@@ -217,7 +217,7 @@ struct ClusterOverview: Sendable {
             Work(
                 name: kind, perSecond: rates[kind] ?? 0, meanSeconds: histogram.mean,
                 slowSeconds: histogram.quantile(0.99) ?? 0,
-                failuresPerSecond: histories.reduce(0) { $0 + (failures($1, kind) ?? 0) })
+                failuresPerSecond: allTimeSeries.reduce(0) { $0 + (failures($1, kind) ?? 0) })
         }.sorted { ($0.load, $1.name) > ($1.load, $0.name) }
     }
 }

@@ -18,7 +18,7 @@ final class ClusterProbe: Sendable {
 
     private let options: GlobalOptions
     private let interval: Duration
-    private let histories = Mutex<[String: MemberHistory]>([:])
+    private let allTimeSeries = Mutex<[String: MemberTimeSeries]>([:])
 
     init(_ options: GlobalOptions, interval: Duration) {
         self.options = options
@@ -26,13 +26,15 @@ final class ClusterProbe: Sendable {
     }
 
     /// The endpoints with what is known about them.
-    var state: [String: MemberHistory] { histories.withLock { $0 } }
+    var state: [String: MemberTimeSeries] { allTimeSeries.withLock { $0 } }
 
     /// Starts polling an endpoint. Does nothing if it is already being polled.
     func follow(_ endpoint: Endpoint) {
-        let isNew = histories.withLock { histories in
-            guard histories[endpoint.description] == nil, histories.count < Self.maxEndpoints else { return false }
-            histories[endpoint.description] = MemberHistory()
+        let isNew = allTimeSeries.withLock { allTimeSeries in
+            guard allTimeSeries[endpoint.description] == nil, allTimeSeries.count < Self.maxEndpoints else {
+                return false
+            }
+            allTimeSeries[endpoint.description] = MemberTimeSeries()
             return true
         }
         if isNew { Task { await run(endpoint) } }
@@ -44,7 +46,7 @@ final class ClusterProbe: Sendable {
         while !Task.isCancelled {
             let start = ContinuousClock.now
             let result = await sample(client, http)
-            histories.withLock { $0[endpoint.description, default: MemberHistory()].add(result) }
+            allTimeSeries.withLock { $0[endpoint.description, default: MemberTimeSeries()].add(result) }
             if case .success(let sample) = result { followOthers(sample) }
             try? await Task.sleep(until: start + interval, clock: .continuous)
         }
@@ -97,6 +99,6 @@ extension Etcdserverpb_Member {
     }
 }
 
-extension MemberHistory {
+extension MemberTimeSeries {
     fileprivate var isSettled: Bool { new != nil || failure != nil }
 }

@@ -100,8 +100,8 @@ struct LoadReport {
 
     // MARK: For programs
 
-    var json: JSONValue {
-        func object(_ members: KeyValuePairs<String, JSONValue>) -> JSONValue {
+    var json: JSONOutput {
+        func object(_ members: KeyValuePairs<String, JSONOutput>) -> JSONOutput {
             .object(members.reduce(into: JSONObject()) { $0.set($1.key, $1.value) })
         }
         var all = JSONObject()

@@ -29,7 +29,7 @@ struct MemberSample: Sendable {
 }
 
 /// The newest samples of one endpoint.
-struct MemberHistory: Sendable {
+struct MemberTimeSeries: Sendable {
     private(set) var old: MemberSample?
     private(set) var new: MemberSample?
     /// Why the last attempt failed; nil after a response.

@@ -163,7 +163,7 @@ struct TopReport: Report {
             })
     }
 
-    func json(_ style: OutputStyle) -> JSONValue {
+    func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("cluster_id", .id(overview.clusterID))
         object.set("revision", .integer(overview.revision))
@@ -188,7 +188,7 @@ struct TopReport: Report {
         return .object(object)
     }
 
-    private static func json(_ work: ClusterOverview.Work) -> JSONValue {
+    private static func json(_ work: ClusterOverview.Work) -> JSONOutput {
         var object = JSONObject()
         object.set("name", .string(work.name))
         object.set("per_second", .decimal(work.perSecond))
@@ -198,9 +198,9 @@ struct TopReport: Report {
         return .object(object)
     }
 
-    private static func json(_ member: ClusterOverview.Member) -> JSONValue {
-        func number(_ value: UInt64?) -> JSONValue { value.map { .unsigned($0) } ?? .null }
-        func decimal(_ value: Double?) -> JSONValue { value.map { .decimal($0) } ?? .null }
+    private static func json(_ member: ClusterOverview.Member) -> JSONOutput {
+        func number(_ value: UInt64?) -> JSONOutput { value.map { .unsigned($0) } ?? .null }
+        func decimal(_ value: Double?) -> JSONOutput { value.map { .decimal($0) } ?? .null }
         var object = JSONObject()
         object.set("ID", .id(member.id))
         object.set("name", .string(member.name))

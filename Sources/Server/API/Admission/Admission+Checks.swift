@@ -19,7 +19,7 @@ extension Admission {
         case .leaseKeys: attachLeaseKeys()
         case .authz: evaluation?.authorize() ?? .allow
         case .script: evaluation?.runScript() ?? .allow
-        case .conflicts: evaluation?.hasAdditions == true ? checkConflicts(message) : .allow
+        case .conflicts: evaluation?.hasWriteSet == true ? checkConflicts(message) : .allow
         case .retry: .wait(for: .turn)
         case .admitMutate: mutate(message)
         case .chosenLeases: checkChosenLeases()

@@ -89,8 +89,8 @@ final class Admission {
     private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion)
     {
         request.hasReadIndex = state.readIndex == .applied
-        if let attempts, let additions = evaluation?.additions {
-            additions.retry = (attempts, retry(message.array, completion))
+        if let attempts, let writeSet = evaluation?.writeSet {
+            writeSet.retry = (attempts, retry(message.array, completion))
         }
         if let rejection {
             let status = recordRejection(rejection, message)

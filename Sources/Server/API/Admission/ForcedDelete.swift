@@ -14,18 +14,18 @@ final class ForcedDelete {
     private let kind: Command.Kind
     private let message: [UInt8]
     /// The ids of the plugins that follow its keys.
-    private let followers: [String]
+    private let subscribers: [String]
     private let deadline: NIODeadline
     /// Nil once the scripts have succeeded or were given up.
     private var timer: Scheduled<Void>?
     private var done: ((RPCStatus?) -> Void)?
 
     /// - Parameter message: the request of a revocation, or a transaction that may be applied twice.
-    init(_ kind: Command.Kind, _ message: [UInt8], followers: [String], deadline: NIODeadline, _ path: RequestPath) {
+    init(_ kind: Command.Kind, _ message: [UInt8], subscribers: [String], deadline: NIODeadline, _ path: RequestPath) {
         self.path = path
         self.kind = kind
         self.message = message
-        self.followers = followers
+        self.subscribers = subscribers
         self.deadline = deadline
         method = kind == .leaseRevoke ? .leaseRevoke : .txn
     }
@@ -69,7 +69,7 @@ final class ForcedDelete {
         guard let timer = timer.take() else { return }
         timer.cancel()
         deleteAlone { [self] failure in
-            if failure == nil, let plugin = followers.first.flatMap({ path.gate?.plugins.set[$0] }) {
+            if failure == nil, let plugin = subscribers.first.flatMap({ path.gate?.plugins.set[$0] }) {
                 plugin.logBounded(.warning, "keys end without scripts", [("reason", reason.message)])
             }
             finish(failure)
@@ -79,7 +79,7 @@ final class ForcedDelete {
     private func deleteAlone(then done: @escaping (RPCStatus?) -> Void) {
         let command = Command.encode(kind: kind, origin: .core, body: message)
         let activation = path.context.status.replicated.plugins.withLock { $0.activation }
-        path.propose(Command.missing(command, by: followers, under: activation), then: done)
+        path.propose(Command.missing(command, by: subscribers, under: activation), then: done)
     }
 
     private func finish(_ failure: RPCStatus?) {

@@ -29,14 +29,14 @@ final class HookEvaluation {
     /// Whether `request` holds the writes of that script.
     private var hasRunScript = false
     /// What the entry needs besides the message, after the last hook.
-    private(set) var draft: Additions?
-    /// The decisions and requirements of a dry run, once they are recorded.
-    private(set) var dryRun: (records: [DecisionRecord], requirements: RequestRequirements?)?
+    private(set) var draft: PluginWriteSet?
+    /// The decisions and preconditions of a dry run, once they are recorded.
+    private(set) var dryRun: (records: [DecisionRecord], preconditions: RequestPreconditions?)?
 
     /// The message that replaces the client's; nil if that is unchanged.
     private(set) var changedMessage: [UInt8]?
     /// Set once nothing holds the request back.
-    private(set) var additions: ProposedAdditions?
+    private(set) var writeSet: ProposedWriteSet?
     /// Set once the decision is recorded, if plugins require or add anything.
     private(set) var changes: PluginChanges?
     private(set) var isRecorded = false
@@ -166,7 +166,7 @@ final class HookEvaluation {
     func validate(_ message: UnsafeRawBufferPointer) -> Decision {
         let decision = isEmptyScript ? .allow : run { chain.validate(request, identity) }
         guard decision.isAllowed else { return decision }
-        if let rejection = draftAdditions(message) { return .deny(rejection) }
+        if let rejection = draftWriteSet(message) { return .deny(rejection) }
         do {
             if let replaced = try leases?.replacingUnknownLeases(request, message) { changedMessage = replaced }
         } catch {
@@ -184,23 +184,23 @@ final class HookEvaluation {
         return decision
     }
 
-    // MARK: Additions
+    // MARK: Write sets
 
-    var hasAdditions: Bool { draft != nil }
+    var hasWriteSet: Bool { draft != nil }
     var hasReads: Bool { draft?.reads.isEmpty == false }
 
-    private func draftAdditions(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
-        // Without a change, a read or a requirement there is nothing to add. That is the usual case.
-        let missing = missingFollowers
+    private func draftWriteSet(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        // Without a change, a read or a precondition there is nothing to add. That is the usual case.
+        let missing = missingSubscribers
         guard
             hasChangedOperations || script != nil || request.isForced || !missing.isEmpty || chain.reads != nil
-                || chain.requestRequirements != nil
+                || chain.requestPreconditions != nil
         else {
             return nil
         }
         let now = Instant.now.uptime.inSeconds
-        draft = request.additions(
-            reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements,
+        draft = request.writeSet(
+            reads: isEmptyScript ? nil : chain.reads, preconditions: chain.requestPreconditions,
             user: identity.user, call: script?.call.hook == .procedure ? script?.call.key : nil
         ) {
             // A dry run takes no room in a lease.
@@ -209,21 +209,21 @@ final class HookEvaluation {
             }
         }
         if let step = script?.timerStep {
-            draft = draft ?? Additions()
+            draft = draft ?? PluginWriteSet()
             draft?.timer = step
         }
         if request.isForced || !missing.isEmpty {
-            draft = draft ?? Additions()
+            draft = draft ?? PluginWriteSet()
             draft?.missedBy = missing
         }
         return draft?.leases.isEmpty == false ? rewrite(message) : nil
     }
 
     /// The plugins that do not see the keys which this request ends: it is forced, or their failure policy is open.
-    private var missingFollowers: [String] {
+    private var missingSubscribers: [String] {
         guard request.ops.contains(where: { $0.kind == .deleteRange }), gate.context.status.featureLevel >= .version06
         else { return [] }
-        return chain.missingFollowers
+        return chain.missingSubscribers
     }
 
     /// Holds the request back if its entry would have a conflict, or if another member has claimed its keys. Otherwise
@@ -251,7 +251,7 @@ final class HookEvaluation {
         draft.proposer = queue.proposer
         let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
         let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
-        let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [], of: chain.set)
+        let proposed = ProposedWriteSet(draft, plugin: plugin, readers: reads?.plugins ?? [], of: chain.set)
         let size = proposed.encoded.count + (changedMessage?.count ?? messageBytes)
         let limit = gate.context.options.maxRequestBytes
         guard size <= limit else {
@@ -259,7 +259,7 @@ final class HookEvaluation {
             return .deny(RPCStatus(.invalidArgument, plugin: plugin, text))
         }
         if let reads { proposed.publish(request.ops, after: reads, in: queue) }
-        additions = proposed
+        writeSet = proposed
         return .allow
     }
 
@@ -294,9 +294,9 @@ final class HookEvaluation {
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
     func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
         isRecorded = true
-        let preconditions = rejection == nil ? chain.requestRequirements : nil
-        if preconditions != nil || additions != nil {
-            changes = PluginChanges(to: audited, of: identity, preconditions, additions)
+        let preconditions = rejection == nil ? chain.requestPreconditions : nil
+        if preconditions != nil || writeSet != nil {
+            changes = PluginChanges(to: audited, of: identity, preconditions, writeSet)
         }
         let decided = PolicyGate.Decided(
             request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,

@@ -13,7 +13,7 @@ import MoonraftStateMachine
 import MoonraftWire
 
 /// One Lock or Campaign call.
-final class CandidacyCall: CallHandler, RangeFollower {
+final class CandidacyCall: CallHandler, RangeSubscriber {
     enum Purpose { case lock, campaign }
 
     /// The request, and the key that it creates.
@@ -166,7 +166,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
 
     private func follow(_ key: [UInt8]) {
         predecessor = key
-        if let status = queues.followers.add(self, key: key, rangeEnd: []) { return call.finish(status) }
+        if let status = queues.subscribers.add(self, key: key, rangeEnd: []) { return call.finish(status) }
         // It may have been deleted before this call followed it.
         lookIfPredecessorIsGone()
     }
@@ -204,7 +204,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     /// Checks that the candidate's own key still exists. Its lease may have ended, and a member that lags may not know
     /// that yet, so this needs a linearizable read.
     private func confirm() {
-        queues.followers.remove(self)
+        queues.subscribers.remove(self)
         Request(call, path).whenReadable(serializable: false) { [self] in
             guard call.isOpen, let candidate, let place else { return leave() }
             let (created, revision) = queues.reads.creation(of: candidate.key)
@@ -247,7 +247,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     }
 
     func closed(_ call: ServerCall) {
-        queues.followers.remove(self)
+        queues.subscribers.remove(self)
         // A rejected response ends with another status. A response that is lost with its connection counts as
         // delivered.
         if !(hasResponded && call.code == .ok) { leave() }

@@ -4,13 +4,13 @@
 final class ConcurrencyContext {
     let path: RequestPath
     let reads: ConcurrencyReads
-    let followers: RangeFollowers
+    let subscribers: RangeSubscribers
 
     var context: LoopContext { path.context }
 
     init(_ path: RequestPath, _ rangeThread: RangeThread) {
         self.path = path
         reads = ConcurrencyReads(path.context, rangeThread)
-        followers = RangeFollowers(path.context)
+        subscribers = RangeSubscribers(path.context)
     }
 }

@@ -9,7 +9,7 @@ import MoonraftStateMachine
 import MoonraftWire
 
 /// One Observe call.
-final class ObserveCall: CallHandler, RangeFollower {
+final class ObserveCall: CallHandler, RangeSubscriber {
     private let queues: ConcurrencyContext
     private var context: LoopContext { queues.context }
     private let call: ServerCall
@@ -93,7 +93,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         if let status = queues.path.access.rejection(ofWatch: key, end, by: caller) { return call.finish(status) }
         self.range = range
         heldKeyBytes = range.count + 2 * (key.count + end.count)
-        if let status = queues.followers.add(self, key: key, rangeEnd: end) { return call.finish(status) }
+        if let status = queues.subscribers.add(self, key: key, rangeEnd: end) { return call.finish(status) }
         read()
     }
 
@@ -189,7 +189,7 @@ final class ObserveCall: CallHandler, RangeFollower {
     func closed(_ call: ServerCall) {
         isClosed = true
         range = nil
-        queues.followers.remove(self)
+        queues.subscribers.remove(self)
         completed(call.code == .ok ? .abandoned : call.status)
     }
 

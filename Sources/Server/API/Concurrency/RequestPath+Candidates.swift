@@ -23,11 +23,11 @@ extension RequestPath {
             }
         }
         gate?.refreshIfReloaded()
-        let followers = (gate?.plugins.set.followedKeys ?? []).filter { $0.contains(key) }.map(\.plugin)
-        guard !followers.isEmpty, context.status.featureLevel >= .version06 else {
+        let subscribers = (gate?.plugins.set.keySubscriptions ?? []).filter { $0.contains(key) }.map(\.plugin)
+        guard !subscribers.isEmpty, context.status.featureLevel >= .version06 else {
             return propose(Command.encode(kind: .txn, origin: .core, body: txn), then: done)
         }
         let delay = TimeAmount.milliseconds(StateMachineConfiguration.maxScriptDelayMilliseconds)
-        ForcedDelete(.txn, txn, followers: followers, deadline: .now() + delay, self).run(then: done)
+        ForcedDelete(.txn, txn, subscribers: subscribers, deadline: .now() + delay, self).run(then: done)
     }
 }

@@ -113,7 +113,7 @@ final class GatewayCall: CallTransport {
         }
         guard isWhole else { return }
         start()
-        call?.endCarriedRequest()
+        call?.endGatewayRequest()
     }
 
     private func start() {

@@ -103,11 +103,11 @@ final class DryRunCall {
             Command.encode(kind: kind, body: $0, caller: request.caller, activation: request.activation)
         }
         return Command.entry(
-            command, requirements: evaluation?.dryRun?.requirements?.encoded, additions: evaluation?.draft?.encoded)
+            command, preconditions: evaluation?.dryRun?.preconditions?.encoded, writeSet: evaluation?.draft?.encoded)
     }
 
     private func checked(_ result: DryRunResult) {
-        let outcome = evaluation?.dryRun?.requirements?.outcome(result.unmet)
+        let outcome = evaluation?.dryRun?.preconditions?.outcome(result.unmet)
         response.warnings += outcome?.warnings ?? []
         response.succeeded = result.succeeds
         if let error = result.error { return finish(outcome?.denial ?? RPCStatus(error), outcome?.decisions ?? []) }
@@ -140,7 +140,7 @@ final class DryRunCall {
 
     /// The call succeeds whatever the write would get. The audit record has the status of the write.
     ///
-    /// - Parameter later: the decisions about requirements.
+    /// - Parameter later: the decisions about preconditions.
     private func finish(_ status: RPCStatus, _ later: [DecisionRecord] = []) {
         guard request.call.isOpen else { return request.reject(.abandoned) }
         response.header = context.generatedHeader()
@@ -166,7 +166,7 @@ final class DryRunCall {
 
 extension Request {
     /// Whether permissions and plugins would let the caller read these keys with their values. The plugins neither count
-    /// nor log the question.
+    /// nor log the query.
     func mayReadValues(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
         guard user?.mayRead(key, rangeEnd) ?? true else { return false }
         guard let gate = path.gate, gate.selects(.range) else { return true }

@@ -80,8 +80,8 @@ final class ScanCall {
         chain.onlyPlugin = plugin
         defer { chain.onlyPlugin = nil }
         if case .wait = chain.evaluate(&put, identity, asksAuthz: false).decision { return false }
-        if !note(chain.records, about: pair.key), let requirements = chain.requestRequirements {
-            check(requirements, of: put, pair.key)
+        if !note(chain.records, about: pair.key), let preconditions = chain.requestPreconditions {
+            check(preconditions, of: put, pair.key)
         }
         return true
     }
@@ -102,21 +102,22 @@ final class ScanCall {
     }
 
     /// Only the state machine can evaluate conditions.
-    private func check(_ requirements: RequestRequirements, of put: PluginRequest, _ key: [UInt8]) {
+    private func check(_ preconditions: RequestPreconditions, of put: PluginRequest, _ key: [UInt8]) {
         var lease = Int64.max
-        let command = RequestCommand(put, requirements) { seconds in
+        let command = RequestCommand(put, preconditions) { seconds in
             lease -= 1
             return SharedLease(id: lease, ttlSeconds: seconds, lifetimeSeconds: seconds)
         }
         let query = PendingQuery<DryRunResult?>(loopIndex: request.context.loop.index) { [self] response in
             switch response {
-            case .success(let result?): _ = note(requirements.outcome(result.unmet).decisions, about: key)
+            case .success(let result?): _ = note(preconditions.outcome(result.unmet).decisions, about: key)
             case .failure(let error): failure = RPCStatus(error)
             case .success(nil): failure = .installingSnapshot
             }
             finishOne()
         }
-        guard request.context.node.dryRun(command.entry(requiring: requirements.encoded, origin: .plugin), query) else {
+        guard request.context.node.dryRun(command.entry(requiring: preconditions.encoded, origin: .plugin), query)
+        else {
             return failure = .tooManyRequests
         }
         outstanding += 1

@@ -14,7 +14,7 @@ final class ProposalWindow {
     typealias Slot = SharedWindow.Slot
 
     /// The cost of a query whose work is unknown. A client can always have four at a time.
-    static let queryBytes = SharedWindow.assuredBytes / 4
+    static let queryBytes = SharedWindow.reservedBytes / 4
     private static let entryOverheadBytes = 512
     private static let bytesPerStep = 2
     private static let pollInterval = TimeAmount.milliseconds(5)

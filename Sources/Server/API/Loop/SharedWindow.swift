@@ -39,11 +39,11 @@ struct WindowController {
     }
 }
 
-/// The room for entries on their way through the log, which the clients of all event loops share. It reads no clock.
+/// The capacity for entries on their way through the log, which the clients of all event loops share. It reads no clock.
 ///
 /// Unchecked: guarded by `lock`.
 final class SharedWindow: @unchecked Sendable {
-    /// The room of one entry. Release it exactly once.
+    /// The capacity of one entry. Release it exactly once.
     struct Slot: Sendable {
         fileprivate var permit: FairSemaphore.Permit
         fileprivate let cost: Int
@@ -52,67 +52,67 @@ final class SharedWindow: @unchecked Sendable {
     }
 
     /// What each flow may have in flight whatever the others do: some hundred small entries.
-    static let assuredBytes = 256 << 10
+    static let reservedBytes = 256 << 10
     private static let maxPause = TimeAmount.milliseconds(100)
 
     private let lock = NIOLock()
     private let isBacklogged: @Sendable () -> Bool
     private let onLateWrite: @Sendable () -> Void
-    private let room: FairSemaphore
+    private let capacity: FairSemaphore
     private var controller: WindowController
-    /// The last assured entry that was very late.
+    /// The last entry with reserved capacity that was very late.
     private var lastLate: (flow: Flow, at: NIODeadline)?
     private var pauseEnd = NIODeadline.distantPast
 
     /// - Parameters:
     ///   - isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that must close
     ///     the window too.
-    ///   - onLateWrite: called for each assured entry that was late.
+    ///   - onLateWrite: called for each entry with reserved capacity that was late.
     init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool, onLateWrite: @escaping @Sendable () -> Void = {})
     {
         self.isBacklogged = isBacklogged
         self.onLateWrite = onLateWrite
         controller = WindowController(maxBytes: maxBytes)
-        room = FairSemaphore(
-            sharedLimit: controller.bytes, assuredAmount: Self.assuredBytes,
-            assuredLimit: max(maxBytes, 8 * Self.assuredBytes))
+        capacity = FairSemaphore(
+            sharedLimit: controller.bytes, reservedAmount: Self.reservedBytes,
+            reservedLimit: max(maxBytes, 8 * Self.reservedBytes))
     }
 
     /// Nil if the caller must ``wait(for:in:now:then:)``.
     func acquire(_ cost: Int, for flow: Flow, now: NIODeadline) -> Slot? {
         lock.withLock {
             resize(now)
-            return room.acquire(cost, for: flow).map { Slot(permit: $0, cost: cost, grantedAt: now) }
+            return capacity.acquire(cost, for: flow).map { Slot(permit: $0, cost: cost, grantedAt: now) }
         }
     }
 
     /// - Parameter resume: called on any thread, and must not use the window. It gets nil if the wait has been ended.
     func wait(for cost: Int, in flow: Flow, now: NIODeadline, then resume: @escaping @Sendable (Slot?) -> Void) {
         lock.withLock {
-            room.wait(for: cost, in: flow, now: now) { permit in
+            capacity.wait(for: cost, in: flow, now: now) { permit in
                 resume(permit.map { Slot(permit: $0, cost: cost, grantedAt: now) })
             }
         }
     }
 
     /// Corrects a slot whose cost was an estimate.
-    func raise(_ slot: inout Slot, to cost: Int) { lock.withLock { room.raise(&slot.permit, to: cost) } }
+    func raise(_ slot: inout Slot, to cost: Int) { lock.withLock { capacity.raise(&slot.permit, to: cost) } }
 
     func release(_ slot: Slot, wasApplied: Bool, now: NIODeadline) {
         lock.withLock {
             if wasApplied {
-                controller.applied(cost: slot.cost, proposedAt: slot.grantedAt, now: now, isFull: room.hasWaiters)
+                controller.applied(cost: slot.cost, proposedAt: slot.grantedAt, now: now, isFull: capacity.hasWaiters)
                 pauseIfOthersSuffer(after: slot, now)
             }
             resize(now)
-            room.release(slot.permit)
+            capacity.release(slot.permit)
         }
     }
 
     /// Ends the waits that are too long, and looks whether the database has caught up or a pause has ended.
     func poll(endingWaitsBegunBefore time: NIODeadline, now: NIODeadline) {
         lock.withLock {
-            room.endWaits(begunBefore: time)
+            capacity.endWaits(begunBefore: time)
             resize(now)
         }
     }
@@ -121,9 +121,9 @@ final class SharedWindow: @unchecked Sendable {
     /// follows only after half of its time.
     private func pauseIfOthersSuffer(after slot: Slot, _ now: NIODeadline) {
         let latency = now - slot.grantedAt
-        if slot.permit.isAssured, controller.isLate(latency) { onLateWrite() }
+        if slot.permit.isReserved, controller.isLate(latency) { onLateWrite() }
         guard controller.isVeryLate(latency) else { return }
-        if slot.permit.isAssured { return lastLate = (slot.permit.flow, now) }
+        if slot.permit.isReserved { return lastLate = (slot.permit.flow, now) }
         guard let lastLate, lastLate.flow != slot.permit.flow, lastLate.at + Self.maxPause > slot.grantedAt else {
             return
         }
@@ -131,6 +131,6 @@ final class SharedWindow: @unchecked Sendable {
     }
 
     private func resize(_ now: NIODeadline) {
-        room.sharedLimit = isBacklogged() || now < pauseEnd ? 0 : controller.bytes
+        capacity.sharedLimit = isBacklogged() || now < pauseEnd ? 0 : controller.bytes
     }
 }

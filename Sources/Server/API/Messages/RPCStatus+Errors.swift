@@ -20,7 +20,7 @@ extension RPCStatus {
             code = .invalidArgument
         case .compacted, .futureRevision, .leaseTTLTooLarge: code = .outOfRange
         case .leaseNotFound, .memberNotFound: code = .notFound
-        case .requirementNotMet, .leaseIsShared: code = .failedPrecondition
+        case .preconditionNotMet, .leaseIsShared: code = .failedPrecondition
         case .conflict, .timerStepTaken: code = .aborted
         case .permissionDenied: code = .permissionDenied
         case .sessionEnded: code = .unauthenticated

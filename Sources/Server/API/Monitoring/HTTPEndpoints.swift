@@ -113,7 +113,7 @@ final class HTTPEndpoints {
             return respondToHealthCheck(responder, reason: readLocally())
         }
         if status.serving == .repairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
-        if let obstacle { return respondToHealthCheck(responder, reason: obstacle) }
+        if let unhealthyReason { return respondToHealthCheck(responder, reason: unhealthyReason) }
         if status.isDamaged.load(ordering: .relaxed) && !excluded.contains("CORRUPT") {
             return respondToHealthCheck(responder, reason: "DATABASE DAMAGED")
         }
@@ -144,7 +144,7 @@ final class HTTPEndpoints {
 
     /// Calls `body` with nil if a linearizable read is possible, otherwise with an error message.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
-        if let obstacle { return body(obstacle) }
+        if let unhealthyReason { return body(unhealthyReason) }
         // A member that has lost its quorum says so at once, and names the way out.
         if let advice = context.status.availability.advice.withLock({ $0 }), !context.status.hasLeader {
             return body("\(RPCStatus.noLeader.message); \(advice)")
@@ -154,7 +154,7 @@ final class HTTPEndpoints {
     }
 
     /// Why this member is not ready for clients, and what an operator can do; nil if it is.
-    private var obstacle: String? {
+    private var unhealthyReason: String? {
         let serving = context.status.serving
         guard !serving.isReady, let status = RPCStatus(serving) else { return nil }
         return context.status.availability.advice.withLock { $0 }.map { "\(status.message); \($0)" } ?? status.message

@@ -68,7 +68,7 @@ final class Monitor: Sendable {
     // MARK: The thread
 
     private func run() {
-        var record = MemberRecord(marks: options.diagnosis.marks)
+        var record = MemberRecord(annotations: options.diagnosis.annotations)
         var statistics = ConsoleStatistics(node: node, options: options, peers: collector.peers)
         var sampledAt = Instant.distantPast
         var checkedAt = Instant.distantPast

@@ -7,26 +7,26 @@ import NIOCore
 final class PluginChanges {
     let request: PluginRequest
     let identity: PluginIdentity
-    let preconditions: RequestRequirements?
-    let additions: ProposedAdditions?
+    let preconditions: RequestPreconditions?
+    let writeSet: ProposedWriteSet?
 
     init(
-        to request: PluginRequest, of identity: PluginIdentity, _ preconditions: RequestRequirements?,
-        _ additions: ProposedAdditions?
+        to request: PluginRequest, of identity: PluginIdentity, _ preconditions: RequestPreconditions?,
+        _ writeSet: ProposedWriteSet?
     ) {
         self.request = request
         self.identity = identity
         self.preconditions = preconditions
-        self.additions = additions
+        self.writeSet = writeSet
     }
 
     func entry(for command: [UInt8]) -> [UInt8] {
-        Command.entry(command, requirements: preconditions?.encoded, additions: additions?.encoded)
+        Command.entry(command, preconditions: preconditions?.encoded, writeSet: writeSet?.encoded)
     }
 }
 
 /// What plugins add to the entry of one evaluation, from the last hook to the result.
-final class ProposedAdditions {
+final class ProposedWriteSet {
     let encoded: [UInt8]
     let writes: [AddedWrite]
     /// The plugin that errors name.
@@ -38,10 +38,10 @@ final class ProposedAdditions {
     /// Set if the entry has tracked reads. `again` starts the next evaluation.
     var retry: (attempts: Attempts, again: () -> Void)?
 
-    init(_ additions: Additions, plugin: String, readers: [String], of set: PluginSet) {
+    init(_ writeSet: PluginWriteSet, plugin: String, readers: [String], of set: PluginSet) {
         self.set = set
-        encoded = additions.encoded
-        writes = additions.writes
+        encoded = writeSet.encoded
+        writes = writeSet.writes
         self.plugin = plugin
         self.readers = readers
     }
@@ -75,8 +75,8 @@ final class ProposedAdditions {
 
 extension Command {
     /// The log entry for a command with what plugins require and add, both encoded.
-    static func entry(_ command: [UInt8], requirements: [UInt8]?, additions: [UInt8]?) -> [UInt8] {
-        let entry = requirements.map { requiring($0, for: command) } ?? command
-        return additions.map { adding($0, to: entry) } ?? entry
+    static func entry(_ command: [UInt8], preconditions: [UInt8]?, writeSet: [UInt8]?) -> [UInt8] {
+        let entry = preconditions.map { requiring($0, for: command) } ?? command
+        return writeSet.map { adding($0, to: entry) } ?? entry
     }
 }

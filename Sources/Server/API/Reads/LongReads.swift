@@ -92,7 +92,7 @@ final class LongReads {
         return ticket
     }
 
-    /// The same for the next part of a response. Its memory is already counted, so it does not wait for room.
+    /// The same for the next part of a response. Its memory is already counted, so it does not wait for capacity.
     func addPart<Value>(
         _ call: ServerCall, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
         then: @escaping (Result<Value, RPCStatus>) -> Void

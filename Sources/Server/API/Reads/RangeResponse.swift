@@ -123,7 +123,7 @@ final class RangeResponseSender: CallHandler {
 
     /// Sends a response, or begins to.
     static func send(_ response: RangeResponse, to call: ServerCall, _ reads: LongReads) {
-        guard let rest = response.rest else { return call.respond(response.start, hadRoom: true) }
+        guard let rest = response.rest else { return call.respond(response.start, hadCapacity: true) }
         guard call.isOpen else { return }
         let sender = RangeResponseSender(rest, reads)
         call.handler = sender

@@ -13,8 +13,8 @@ struct ClientVersions: Sendable {
 
     mutating func count(_ version: UnsafeRawBufferPointer?, isUnary: Bool) {
         var version = version?.array ?? []
-        let hasRoom = rows.count < Self.maxVersions && version.count <= Self.maxVersionBytes
-        if !hasRoom && !rows.contains(where: { $0.version == version }) { version = Self.other }
+        let hasCapacity = rows.count < Self.maxVersions && version.count <= Self.maxVersionBytes
+        if !hasCapacity && !rows.contains(where: { $0.version == version }) { version = Self.other }
         let index = rows.firstIndex { $0.version == version } ?? rows.count
         if index == rows.count { rows.append((version, 0, 0)) }
         if isUnary { rows[index].unary &+= 1 } else { rows[index].stream &+= 1 }

@@ -27,7 +27,7 @@ extension Request {
     ///
     /// - Parameter rejected: called with the error before the request ends.
     func ask<Value: Sendable>(
-        requester: String? = nil, _ question: (any ResponseWaiter<Value>) -> Bool,
+        requester: String? = nil, _ submit: (any ResponseWaiter<Value>) -> Bool,
         rejected: @escaping (RPCStatus) -> Void = { _ in },
         _ body: @escaping (Value) throws -> Void
     ) {
@@ -39,21 +39,21 @@ extension Request {
         let query = PendingQuery<Value>(loopIndex: context.loop.index, requester: requester) { response in
             do { try body(response.get()) } catch { reject(error) }
         }
-        if !question(query) { reject(RPCStatus.tooManyRequests) }
+        if !submit(query) { reject(RPCStatus.tooManyRequests) }
     }
 
     /// The same for a query whose work may grow with the number of leases or of their keys. Such queries occupy the replica as
     /// large writes do, so they wait with these.
     func ask<Value: Sendable>(
-        isCostly: Bool, _ question: @escaping (any ResponseWaiter<Value>) -> Bool,
+        isCostly: Bool, _ submit: @escaping (any ResponseWaiter<Value>) -> Bool,
         _ body: @escaping (Value) throws -> Void
     ) {
-        isCostly ? ask(windowBytes: ProposalWindow.queryBytes, question, body) : ask(question, body)
+        isCostly ? ask(windowBytes: ProposalWindow.queryBytes, submit, body) : ask(submit, body)
     }
 
     /// The same for a query that takes this much of the window.
     func ask<Value: Sendable>(
-        windowBytes: Int, _ question: @escaping (any ResponseWaiter<Value>) -> Bool,
+        windowBytes: Int, _ submit: @escaping (any ResponseWaiter<Value>) -> Bool,
         _ body: @escaping (Value) throws -> Void
     ) {
         let window = context.proposals
@@ -61,7 +61,7 @@ extension Request {
             guard let slot else { return reject(.tooManyRequests) }
             var held = Optional(slot)
             func release() { held.take().map { window.release($0) } }
-            ask(question, rejected: { _ in release() }) { response in
+            ask(submit, rejected: { _ in release() }) { response in
                 release()
                 try body(response)
             }

@@ -185,7 +185,7 @@ struct Request {
 
     /// Ends one evaluation of the request, but not its call: withdraws the pending writes of its scripts, and completes the audit record.
     func conclude(_ status: @autoclosure () -> RPCStatus, at position: LogPosition = LogPosition()) {
-        changes?.additions?.finish(isApplied: status().code == .ok)
+        changes?.writeSet?.finish(isApplied: status().code == .ok)
         trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
     }
 

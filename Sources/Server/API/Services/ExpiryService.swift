@@ -1,4 +1,4 @@
-// Takes the expired leases whose keys scripts follow through these scripts (StateMachine/Additions/ScriptedExpiry.swift).
+// Takes the expired leases whose keys have subscribers through those scripts (StateMachine/WriteSets/ScriptedExpiry.swift).
 // The replica revokes each of them at its deadline anyway, so nothing here needs to survive a failure.
 
 import DequeModule
@@ -40,11 +40,13 @@ final class ExpiryService {
             if Instant.now >= lease.deadline { continue }
             running += 1
             let request = Command.body(of: Command.leaseRevoke(id: lease.id))
-            ForcedDelete(.leaseRevoke, request, followers: lease.followers, deadline: NIODeadline(lease.deadline), path)
-                .run { [weak self] _ in
-                    self?.running -= 1
-                    self?.startNext()
-                }
+            ForcedDelete(
+                .leaseRevoke, request, subscribers: lease.subscribers, deadline: NIODeadline(lease.deadline), path
+            )
+            .run { [weak self] _ in
+                self?.running -= 1
+                self?.startNext()
+            }
         }
     }
 }

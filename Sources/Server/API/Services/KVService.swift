@@ -164,7 +164,7 @@ final class KVService {
 
     /// Converting a response to JSON takes far longer than reading it, so the gateway gets a large one in parts.
     private func mustBeSplit(_ call: ServerCall, responseBytes: Int) -> Bool {
-        call.isCarried && responseBytes > RangeResponse.partBytes
+        call.isGatewayCall && responseBytes > RangeResponse.partBytes
     }
 
     /// Whether a range may examine so many keys that it would delay the loop's other clients.

@@ -67,7 +67,7 @@ enum ProcedureService {
         admission.run(message) { request, rejection, message in
             if let rejection { return request.reject(rejection) }
             let body = response(script.result ?? [])
-            guard request.changes?.additions != nil else {
+            guard request.changes?.writeSet != nil else {
                 if request.isEvaluatedByOldPlugins { return request.evaluateAgain(message) }
                 let revision = script.revision ?? request.context.node.store.currentRevision
                 return request.respond(revision: revision, term: request.context.term, body: body)

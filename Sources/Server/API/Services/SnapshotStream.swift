@@ -21,7 +21,7 @@ final class SnapshotStream: CallHandler {
     private var worker: SnapshotWorker?
     private var trail: AuditTrail?
     /// Whether the worker waits for permission to send more chunks.
-    private var owesResponse = false
+    private var isResponsePending = false
 
     private static let formatHeader: StaticString = "moonraft-snapshot-format"
 
@@ -82,7 +82,7 @@ final class SnapshotStream: CallHandler {
         switch output {
         case .chunks(let messages):
             for message in messages { call.send(message) }
-            owesResponse = true
+            isResponsePending = true
             writable(call)
         case .ended(let status):
             worker = nil
@@ -92,8 +92,8 @@ final class SnapshotStream: CallHandler {
     }
 
     func writable(_ call: ServerCall) {
-        guard owesResponse, call.isOpen, call.isWritable else { return }
-        owesResponse = false
+        guard isResponsePending, call.isOpen, call.isWritable else { return }
+        isResponsePending = false
         worker?.respond(.more)
     }
 

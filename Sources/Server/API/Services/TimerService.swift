@@ -1,5 +1,5 @@
 // Runs the timers and jobs of plugins while this member is the leader. The schedule is replicated state, and each step advances
-// it in the entry that has its writes (StateMachine/Additions/TimerState.swift). So nothing here needs to survive a
+// it in the entry that has its writes (StateMachine/WriteSets/TimerState.swift). So nothing here needs to survive a
 // change of leader.
 
 import MoonraftBase

@@ -209,7 +209,7 @@ final class WatchCatchUp {
         for (batch, events) in matches where watchers.contains(where: { $0.nextRevision <= batch.revision }) {
             do throws(MVCCError) {
                 guard let payload = try EventEncodings.encode(variant, batch, events, context) else { continue }
-                if !merged.hasRoom(for: payload) { flush() }
+                if !merged.hasCapacity(for: payload) { flush() }
                 merged.append(payload, revision: batch.revision)
             } catch {
                 flush()

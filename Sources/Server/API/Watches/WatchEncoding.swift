@@ -43,7 +43,7 @@ struct MergedEvents {
 
     var lastRevision: Int64? { revisions.last?.revision }
 
-    func hasRoom(for payload: EventPayload) -> Bool { bytes.count + payload.shared.count <= Self.maxBytes }
+    func hasCapacity(for payload: EventPayload) -> Bool { bytes.count + payload.shared.count <= Self.maxBytes }
 
     mutating func append(_ payload: EventPayload, revision: Int64) {
         revisions.append((revision, ends.count))

@@ -74,7 +74,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// - Returns: the error for a write that costs too much.
     private func estimate() -> RPCStatus? {
-        cost = context.cost(of: entry, added: request.changes?.additions?.writes)
+        cost = context.cost(of: entry, added: request.changes?.writeSet?.writes)
         guard let rejection = context.rejection(of: entry, costing: cost) else { return nil }
         request.call.noteRejection(for: .work)
         return rejection
@@ -95,7 +95,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// Yields to a script that has lost twice against plain writes. A write with tracked reads has had its turn in admission.
     private func reserveKeys() {
-        guard context.status.reservations.holdsAllWrites, request.changes?.additions?.retry == nil,
+        guard context.status.reservations.holdsAllWrites, request.changes?.writeSet?.retry == nil,
             let queue = request.path.gate?.conflicts,
             let footprint = ConflictQueue.Footprint(plain: entry, added: request.changes?.request.added ?? []),
             queue.blocks(footprint, seniority: .max)
@@ -225,8 +225,8 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// Admits the request again, because keys have changed since its scripts read them. It then gets a new pipeline.
     private func retryConflict(_ result: ApplyResult, at position: Request.LogPosition) -> Bool {
-        guard let additions = request.changes?.additions,
-            let (status, admitAgain) = additions.lost(result, at: position.index, request.trail?.statistics.take())
+        guard let writeSet = request.changes?.writeSet,
+            let (status, admitAgain) = writeSet.lost(result, at: position.index, request.trail?.statistics.take())
         else { return false }
         request.conclude(status, at: position)
         request.call.dropTrailers()

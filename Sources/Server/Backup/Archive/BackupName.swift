@@ -10,9 +10,9 @@ package struct BackupName: Hashable, Sendable {
     package var time: Int64
     /// The revision when the copy began. The file may have a few later ones.
     package var revision: Int64
-    /// The history that the file belongs to. A cluster that starts again without its data has the same id, but another
-    /// history.
-    package var history: UInt32
+    /// The timeline that the file belongs to. A cluster that starts again without its data has the same id, but another
+    /// timeline.
+    package var timelineID: UInt32
     /// The data directory from which the file was made (`BackupView.number`). Several members can share
     /// `backup.folder`.
     package var writer: UInt32
@@ -24,11 +24,11 @@ package struct BackupName: Hashable, Sendable {
     /// A hash of the recipients; nil if the file is not encrypted.
     package var recipients: UInt32?
 
-    package init(cluster: UInt64, time: Int64, revision: Int64, history: UInt32, writer: UInt32) {
+    package init(cluster: UInt64, time: Int64, revision: Int64, timelineID: UInt32, writer: UInt32) {
         self.cluster = cluster
         self.time = time
         self.revision = revision
-        self.history = history
+        self.timelineID = timelineID
         self.writer = writer
     }
 
@@ -37,10 +37,10 @@ package struct BackupName: Hashable, Sendable {
         let parts = file.prefix { $0 != "." }.split(separator: "-")
         guard parts.count >= 6,
             let cluster = UInt64(parts[1], radix: 16), let time = CompactTime.parse(parts[2]),
-            let revision = Int64(parts[3].dropFirst()), let history = UInt32(parts[4], radix: 16),
+            let revision = Int64(parts[3].dropFirst()), let timelineID = UInt32(parts[4], radix: 16),
             let writer = UInt32(parts[5], radix: 16)
         else { return nil }
-        self.init(cluster: cluster, time: time, revision: revision, history: history, writer: writer)
+        self.init(cluster: cluster, time: time, revision: revision, timelineID: timelineID, writer: writer)
         func field(_ tag: Character) -> Substring? { parts.dropFirst(6).first { $0.first == tag }?.dropFirst() }
         index = field("i").flatMap { UInt64($0) }.flatMap { $0 <= ChangesName.maxIndex ? $0 : nil }
         revisionTime = field("t").flatMap { Int64($0) }
@@ -51,7 +51,7 @@ package struct BackupName: Hashable, Sendable {
 
     package var text: String {
         """
-        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\
+        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(timelineID.hexadecimal)-\
         \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(revisionTime.map { "-t\($0)" } ?? "")\
         \(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """

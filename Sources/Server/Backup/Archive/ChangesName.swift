@@ -15,7 +15,7 @@ struct ChangesName: Hashable, Sendable {
     var time: Int64
     /// The revision after the last entry.
     var revision: Int64
-    var history: UInt32
+    var timelineID: UInt32
     var writer: UInt32
     var indexes: ClosedRange<LogIndex>
     /// Of the last entry. With it, a member can tell whether its own log continues this object, which it cannot read.
@@ -24,7 +24,7 @@ struct ChangesName: Hashable, Sendable {
 
     var text: String {
         """
-        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(history.hexadecimal)-\(writer.hexadecimal)-\
+        \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(timelineID.hexadecimal)-\(writer.hexadecimal)-\
         i\(indexes.lowerBound)-\(indexes.upperBound)-\(checksum.hexadecimal).zst\(isEncrypted ? ".age" : "")
         """
     }
@@ -39,13 +39,14 @@ extension ChangesName {
     init?(_ file: String) {
         let parts = file.dropFirst(Self.prefix.count).prefix { $0 != "." }.split(separator: "-")
         guard parts.count == 8, let cluster = UInt64(parts[0], radix: 16), let time = CompactTime.parse(parts[1]),
-            let revision = Int64(parts[2].dropFirst()), let history = UInt32(parts[3], radix: 16),
+            let revision = Int64(parts[2].dropFirst()), let timelineID = UInt32(parts[3], radix: 16),
             let writer = UInt32(parts[4], radix: 16), let first = LogIndex(parts[5].dropFirst()),
             let last = LogIndex(parts[6]), let checksum = UInt32(parts[7], radix: 16), first > 0, first <= last,
             last <= Self.maxIndex
         else { return nil }
         self.init(
-            cluster: cluster, time: time, revision: revision, history: history, writer: writer, indexes: first...last,
+            cluster: cluster, time: time, revision: revision, timelineID: timelineID, writer: writer,
+            indexes: first...last,
             checksum: checksum, isEncrypted: file.hasSuffix(".age"))
         if text != file { return nil }
     }

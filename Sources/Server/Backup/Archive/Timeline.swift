@@ -1,8 +1,9 @@
 import MoonraftRaftCore
 
-/// The objects of one history in an archive, and what can be restored from them. It knows only their names.
+/// The objects of one timeline in an archive, and what can be restored from them. It knows only their names.
 ///
-/// Objects of changes may overlap, because two members can write at the same time. In one history they hold the same entries there.
+/// Objects of changes may overlap, because two members can write at the same time. In one timeline they hold the same
+/// entries there.
 package struct Timeline: Sendable {
     /// A state that a name describes.
     package struct Point: Equatable, Sendable {
@@ -18,23 +19,23 @@ package struct Timeline: Sendable {
         package var start: Point { Point(time: bases[0].time, revision: bases[0].revision) }
     }
 
-    package let history: UInt32
+    package let id: UInt32
     /// Oldest first.
     package let bases: [BackupName]
     /// By their first index.
     let changes: [ChangesName]
 
-    init(history: UInt32, bases: [BackupName], changes: [ChangesName]) {
-        self.history = history
-        self.bases = bases.filter { $0.history == history }.sorted {
+    init(id: UInt32, bases: [BackupName], changes: [ChangesName]) {
+        self.id = id
+        self.bases = bases.filter { $0.timelineID == id }.sorted {
             ($0.index ?? 0, $0.revision, $0.time) < ($1.index ?? 0, $1.revision, $1.time)
         }
-        self.changes = changes.filter { $0.history == history }.sorted {
+        self.changes = changes.filter { $0.timelineID == id }.sorted {
             ($0.indexes.lowerBound, $1.indexes.upperBound) < ($1.indexes.lowerBound, $0.indexes.upperBound)
         }
     }
 
-    /// All histories in a store, the one that was written last at the end. Members may change the store meanwhile.
+    /// All timelines in a store, the one that was written last at the end. Members may change the store meanwhile.
     package static func all(in store: any ObjectStore) throws -> [Timeline] {
         // A list is not atomic. It can miss both a deleted object and its replacement, but then the next list has the latter.
         func listTwice(_ prefix: String) throws -> [String] {
@@ -43,9 +44,9 @@ package struct Timeline: Sendable {
         // A base backup expires before its changes. In this order, no base backup is listed without them.
         let changes = try listTwice(ChangesName.prefix).compactMap(ChangesName.init)
         let bases = try listTwice(BackupName.prefix).compactMap(BackupName.init)
-        return Set(bases.map(\.history) + changes.map(\.history))
-            .map { Timeline(history: $0, bases: bases, changes: changes) }
-            .sorted { ($0.newest.time, $0.history) < ($1.newest.time, $1.history) }
+        return Set(bases.map(\.timelineID) + changes.map(\.timelineID))
+            .map { Timeline(id: $0, bases: bases, changes: changes) }
+            .sorted { ($0.newest.time, $0.id) < ($1.newest.time, $1.id) }
     }
 
     /// The changes without a gap, each with the object that ends them.

@@ -60,7 +60,7 @@ package struct InPlaceImport {
         let member = try NewMember(state, membership, log, report)
         try? FileManager.default.removeItem(atPath: staging)
         do {
-            try ImportRoom(report, member)?.check(quota: options.machine.quotaBytes, in: root, options.wal)
+            try ImportCapacity(report, member)?.check(quota: options.machine.quotaBytes, in: root, options.wal)
             try disk.protect([DataDirectory.stagingName], in: root)
             try member.write(to: staging, from: file, bytes: report.totalBytes, options.wal, options.backend)
         } catch {

@@ -14,7 +14,7 @@ package struct ArchiveReader {
     package struct Options {
         package var identities: [AgeIdentity] = []
         /// Nil if the archive has only one that can hold the point.
-        package var history: UInt32?
+        package var timelineID: UInt32?
         /// Where the temporary database goes; nil for `TMPDIR`.
         package var scratchParent: String?
         package var node = NodeOptions()
@@ -71,20 +71,20 @@ package struct ArchiveReader {
         file = nil
     }
 
-    /// The histories that the options select.
+    /// The timelines that the options select.
     package func timelines() throws -> [Timeline] {
         if file != nil { throw ArchiveError("this is a single backup, and not an archive") }
-        let all = try Timeline.all(in: store).filter { options.history == nil || $0.history == options.history }
+        let all = try Timeline.all(in: store).filter { options.timelineID == nil || $0.id == options.timelineID }
         guard !all.isEmpty else {
-            let wanted = options.history.map { " of history \($0.hexadecimal)" } ?? ""
+            let wanted = options.timelineID.map { " of history \($0.hexadecimal)" } ?? ""
             throw ArchiveError("there are no backups\(wanted) in \(store.location)")
         }
         return all
     }
 
-    /// The present objects of the same history; nil if there are none.
+    /// The present objects of the same timeline; nil if there are none.
     private func relist(_ timeline: Timeline) throws -> Timeline? {
-        try Timeline.all(in: store).first { $0.history == timeline.history }
+        try Timeline.all(in: store).first { $0.id == timeline.id }
     }
 
     /// Repeats `work` with a new list if it misses an object, and a base backup has expired since the last list.
@@ -157,7 +157,7 @@ package struct ArchiveReader {
     private func timeline(holding point: RestorePoint) throws -> Timeline {
         let all = try timelines()
         let fitting = all.filter { timeline in
-            // A history without a base backup may have the newest writes, so another must not take its place unnoticed.
+            // A timeline without a base backup may have the newest writes, so another must not take its place unnoticed.
             guard let start = timeline.windows.first?.start else { return point == .newest }
             return switch point {
             case .newest: true
@@ -167,7 +167,7 @@ package struct ArchiveReader {
         }
         if let only = all.count == 1 ? all.first : fitting.count == 1 ? fitting.first : nil { return only }
         throw ArchiveError(
-            "\(store.location) has the histories \(all.map(\.history.hexadecimal).joined(separator: ", ")). The newest may "
+            "\(store.location) has the histories \(all.map(\.id.hexadecimal).joined(separator: ", ")). The newest may "
                 + "be that of a cluster which had lost its data. Look at `moonraft backup list`, and choose one with --history"
         )
     }
@@ -318,7 +318,7 @@ package struct ArchiveReader {
                 relistings += 1
                 // A new base backup may be ahead of the changes, and would look like the end of a gap.
                 let changes = try relist(listed)?.changes ?? []
-                timeline = Timeline(history: listed.history, bases: listed.bases, changes: changes)
+                timeline = Timeline(id: listed.id, bases: listed.bases, changes: changes)
                 // Without a replacement, an older state would pass for the newest.
                 if timeline?.next(after: index) == nil { throw error }
             }

@@ -27,28 +27,28 @@ package struct BackupStatistics: Sendable {
 final class ArchiveContext: Sendable {
     /// What the two threads know of each other.
     struct Progress {
-        /// The histories that earlier scans have found.
-        var histories: Set<UInt32> = []
+        /// The timelines that earlier scans have found.
+        var timelineIDs: Set<UInt32> = []
         /// The changes without a gap that this member continues; nil while it archives none.
         var run: ArchiveEnd?
         /// The last archived entry that any member has announced. It stays when that member stops.
         var announcedIndex: LogIndex = 0
-        /// The index of the newest base backup in the history that the last scan has chosen.
-        var base: (history: UInt32, index: LogIndex)?
+        /// The index of the newest base backup in the timeline that the last scan has chosen.
+        var base: (timelineID: UInt32, index: LogIndex)?
         /// The archive has lost objects up to this entry, which this member had written.
         var lostThrough: LogIndex = 0
         /// Whether the changes have found no room.
-        var needsRoom = false
+        var needsCapacity = false
 
-        /// Whether the archive continues in another history than this one.
-        func hasReplaced(_ history: UInt32) -> Bool {
-            BackupPlan.current(of: histories).min().map { $0 != history } == true
+        /// Whether the archive continues in another timeline than this one.
+        func hasReplaced(_ timelineID: UInt32) -> Bool {
+            BackupPlan.current(of: timelineIDs).min().map { $0 != timelineID } == true
         }
 
         /// Whether the changes are of no use until there is a new base backup.
         var needsBase: Bool {
             guard let run else { return false }
-            return base.map { $0.history != run.history || $0.index + 1 < run.runStart || $0.index < lostThrough }
+            return base.map { $0.timelineID != run.timelineID || $0.index + 1 < run.runStart || $0.index < lostThrough }
                 ?? true
         }
     }
@@ -78,7 +78,8 @@ final class ArchiveContext: Sendable {
     }
 
     /// While members differ, this one may have the wrong data, which must not replace good backups. What no client may read is not
-    /// worth a backup either, and a copy of an unfinished import could not be restored. A new cluster must first know its history.
+    /// worth a backup either, and a copy of an unfinished import could not be restored. A new cluster must first know
+    /// its lineage.
     var mayWrite: Bool {
         !node.status.hasCorruptAlarm && node.status.serving == .yes && node.status.isPublished.load(ordering: .relaxed)
     }
@@ -102,12 +103,12 @@ final class ArchiveContext: Sendable {
         let view = view()
         return progress.withLock { progress in
             let plan = BackupPlan(
-                names, cluster: node.clusterID, view: view, known: progress.histories,
+                names, cluster: node.clusterID, view: view, known: progress.timelineIDs,
                 options: options)
             let timeline = plan.timeline
-            progress.histories = plan.histories
-            progress.base = timeline.bases.last?.index.map { (timeline.history, $0) }
-            if let written, written.history == timeline.history, timeline.restorableIndex < written.index {
+            progress.timelineIDs = plan.timelineIDs
+            progress.base = timeline.bases.last?.index.map { (timeline.id, $0) }
+            if let written, written.timelineID == timeline.id, timeline.restorableIndex < written.index {
                 progress.lostThrough = written.index
                 statistics.withLock { $0.restorableTime = min($0.restorableTime, $0.lastTime) }
                 node.report(
@@ -117,21 +118,21 @@ final class ArchiveContext: Sendable {
         }
     }
 
-    /// Lists the archive, catches up with the leader, and ends each history that this member's log does not continue. A member
+    /// Lists the archive, catches up with the leader, and ends each timeline that this member's log does not continue. A member
     /// calls it before each base backup, before it makes room, and when it takes over the changes.
     ///
     /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm.
     func scanForWriting(on workers: StoreWorkers) throws -> BackupPlan? {
         let calls = ReplicaCalls(node: node)
-        // Each round ends a history that has objects, so the archive bounds the number of rounds.
+        // Each round ends a timeline that has objects, so the archive bounds the number of rounds.
         while true {
-            // The log must be read after the scan, or later objects would look like those of another history.
+            // The log must be read after the scan, or later objects would look like those of another timeline.
             let plan = try scan(on: workers)
             try calls.catchUp()
             guard mayWrite else { return nil }
             let left = try plan.timelines.filter { $0.isLeft(by: try calls.appliedLog(from: ArchiveEnd(of: $0).index)) }
             if left.isEmpty { return plan }
-            progress.withLock { $0.histories.formUnion(left.map { $0.history &+ 1 }) }
+            progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
         }
     }
 

@@ -35,7 +35,7 @@ package final class Archiver: Sendable {
             context.removeUnfinished()
             if options.changeInterval == .zero { return startBases() }
             let changes = ChangeShipper(context) { [baseSignals] in _ = baseSignals.offer(()) }
-            // The first step may find that a new history has begun, which the first base backup must know.
+            // The first step may find that a new timeline has begun, which the first base backup must know.
             var next = changes.step()
             startBases()
             while wait(until: next, changeSignals) { next = changes.step() }

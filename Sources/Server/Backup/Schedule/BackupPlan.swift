@@ -28,15 +28,15 @@ package struct BackupOptions: Equatable, Sendable {
 
 /// The decisions that follow from one scan of the backup directory.
 package struct BackupPlan: Sendable {
-    /// The histories that belong to the data of this cluster. There are several when members began without knowing of
+    /// The timelines that belong to the data of this cluster. There are several when members began without knowing of
     /// each other's backups.
     ///
-    /// If the cluster reverts to an older state, a history ends, and the next number follows it. Ended histories stay
+    /// If the cluster reverts to an older state, a timeline ends, and the next number follows it. Ended timelines stay
     /// in the set, so no member resumes them.
-    package let histories: Set<UInt32>
+    package let timelineIDs: Set<UInt32>
     /// This member's rank: how many members come before it; nil if it never makes a backup.
     package let place: Int?
-    /// The histories that have not ended.
+    /// The timelines that have not ended.
     private let current: Set<UInt32>
     /// The backups of this data that count for this member.
     private let names: [BackupName]
@@ -49,50 +49,50 @@ package struct BackupPlan: Sendable {
 
     /// - Parameters:
     ///   - files: the names in the archive. Files of other clusters, and unrelated files, are ignored.
-    ///   - known: histories that earlier scans have found. The member that confirmed them may be gone.
+    ///   - known: timelines that earlier scans have found. The member that confirmed them may be gone.
     package init(
         _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [],
         options: BackupOptions
     ) {
         let all = files.compactMap { BackupName($0) }.filter { $0.cluster == cluster }
         let allChanges = files.compactMap { ChangesName($0) }.filter { $0.cluster == cluster }
-        let written = all.map { ($0.history, $0.writer) } + allChanges.map { ($0.history, $0.writer) }
-        // A running cluster hears from its members when its history ends. A later one that only the archive shows has been begun
+        let written = all.map { ($0.timelineID, $0.writer) } + allChanges.map { ($0.timelineID, $0.writer) }
+        // A running cluster hears from its members when its timeline ends. A later one that only the archive shows has been begun
         // by a copy of this cluster.
-        let proven = written.filter { view.writers.contains($0.1) || $0.0 == view.firstHistory }.map(\.0)
-            .filter { history in !known.contains { Self.ends($0, by: history) } }
-        let histories = known.union(view.reported.map(\.history)).union(proven)
-        let current = Self.current(of: histories)
-        self.histories = histories
+        let proven = written.filter { view.writers.contains($0.1) || $0.0 == view.firstTimelineID }.map(\.0)
+            .filter { timelineID in !known.contains { Self.ends($0, by: timelineID) } }
+        let timelineIDs = known.union(view.reported.map(\.timelineID)).union(proven)
+        let current = Self.current(of: timelineIDs)
+        self.timelineIDs = timelineIDs
         self.current = current
-        func counts(_ history: UInt32, _ writer: UInt32) -> Bool {
-            current.contains(history) && (!options.everyMember || writer == view.writer)
+        func counts(_ timelineID: UInt32, _ writer: UInt32) -> Bool {
+            current.contains(timelineID) && (!options.everyMember || writer == view.writer)
         }
-        names = all.filter { counts($0.history, $0.writer) }
-        self.changes = allChanges.filter { counts($0.history, $0.writer) }
-        foreignBackups = all.filter { !current.contains($0.history) }
+        names = all.filter { counts($0.timelineID, $0.writer) }
+        self.changes = allChanges.filter { counts($0.timelineID, $0.writer) }
+        foreignBackups = all.filter { !current.contains($0.timelineID) }
         place = options.everyMember ? 0 : view.place
         self.view = view
         self.options = options
     }
 
-    /// The histories that no other one has ended.
-    static func current(of histories: Set<UInt32>) -> Set<UInt32> {
-        histories.filter { history in !histories.contains { ends(history, by: $0) } }
+    /// The timelines that no other one has ended.
+    static func current(of timelineIDs: Set<UInt32>) -> Set<UInt32> {
+        timelineIDs.filter { timelineID in !timelineIDs.contains { ends(timelineID, by: $0) } }
     }
 
-    /// The next number ends a history. So do the few after it, because an operator may have deleted those between.
-    private static func ends(_ history: UInt32, by other: UInt32) -> Bool {
-        (1...maxSkippedHistories).contains(other &- history)
+    /// The next number ends a timeline. So do the few after it, because an operator may have deleted those between.
+    private static func ends(_ timelineID: UInt32, by other: UInt32) -> Bool {
+        (1...maxSkippedTimelines).contains(other &- timelineID)
     }
 
-    private static let maxSkippedHistories: UInt32 = 16
+    private static let maxSkippedTimelines: UInt32 = 16
 
-    /// The history that this member continues.
-    var timeline: Timeline { Timeline(history: current.min() ?? view.firstHistory, bases: names, changes: changes) }
+    /// The timeline that this member continues.
+    var timeline: Timeline { Timeline(id: current.min() ?? view.firstTimelineID, bases: names, changes: changes) }
 
-    /// All histories that have not ended, and whose objects this member may therefore delete.
-    var timelines: [Timeline] { current.sorted().map { Timeline(history: $0, bases: names, changes: changes) } }
+    /// All timelines that have not ended, and whose objects this member may therefore delete.
+    var timelines: [Timeline] { current.sorted().map { Timeline(id: $0, bases: names, changes: changes) } }
 
     // MARK: When
 
@@ -126,7 +126,7 @@ package struct BackupPlan: Sendable {
     /// A new backup of this member.
     package func name(cluster: UInt64, at time: Int64, revision: Int64) -> BackupName {
         var name = BackupName(
-            cluster: cluster, time: time, revision: revision, history: timeline.history, writer: view.writer)
+            cluster: cluster, time: time, revision: revision, timelineID: timeline.id, writer: view.writer)
         name.recipients = options.recipientsHash
         return name
     }
@@ -160,10 +160,10 @@ package struct BackupPlan: Sendable {
     /// The changes that no restore needs without these backups.
     func obsoleteChanges(without removed: [BackupName]) -> [ChangesName] {
         let kept = names.filter { !removed.contains($0) }
-        return current.sorted().flatMap { history in
-            let timeline = Timeline(history: history, bases: kept, changes: changes)
-            // A history that has been given up for an equal one ends with its last base backup.
-            return timeline.bases.isEmpty && history != current.min() ? timeline.changes : timeline.obsoleteChanges
+        return current.sorted().flatMap { timelineID in
+            let timeline = Timeline(id: timelineID, bases: kept, changes: changes)
+            // A timeline that has been given up for an equal one ends with its last base backup.
+            return timeline.bases.isEmpty && timelineID != current.min() ? timeline.changes : timeline.obsoleteChanges
         }
     }
 

@@ -14,8 +14,8 @@ package struct BackupView: Sendable {
     package var writer: UInt32
     /// The numbers of the data directories of all members that this one has had a handshake with, and its own.
     package var writers: Set<UInt32>
-    /// The number of the first history in the archive. All members of a cluster find the same one.
-    var firstHistory: UInt32
+    /// The number of the first timeline in the archive. All members of a cluster find the same one.
+    var firstTimelineID: UInt32
     /// The newest backups that the other members know.
     package var reported: [BackupAnnouncement]
     /// The last entries that the other members have archived.
@@ -32,9 +32,9 @@ package struct BackupView: Sendable {
         self.reported = reported
         self.archived = archived
         writer = Self.number(peerInfo.incarnation)
-        // A cluster below feature level 0.6 has no id for its history.
-        let id = peerInfo.history?.identity.id ?? 0
-        firstHistory = Self.number(id == 0 ? peerInfo.incarnation : id)
+        // A cluster below feature level 0.6 has no id for its lineage.
+        let id = peerInfo.lineage?.identity.id ?? 0
+        firstTimelineID = Self.number(id == 0 ? peerInfo.incarnation : id)
         writers = Set(peerInfo.incarnations.entries.map { Self.number($0.incarnation) }).union([writer])
     }
 

@@ -58,13 +58,15 @@ final class BaseBackups {
             $0.lastTime = newest?.time ?? 0
             $0.restorableTime = max($0.restorableTime, times.compactMap(\.self).max() ?? 0)
         }
-        context.shared.report(newest.map { BackupAnnouncement(time: $0.time, history: $0.history) })
+        context.shared.report(newest.map { BackupAnnouncement(time: $0.time, timelineID: $0.timelineID) })
         guard let left = plan.secondsLeft(at: now, since: since), context.mayWrite else {
             return min(options.intervalSeconds, Self.checkSeconds)
         }
-        let (needsBase, needsRoom) = context.progress.withLock { ($0.needsBase, exchange(&$0.needsRoom, with: false)) }
+        let (needsBase, needsCapacity) = context.progress.withLock {
+            ($0.needsBase, exchange(&$0.needsCapacity, with: false))
+        }
         var isAsked = needsBase
-        if needsRoom, !needsBase, let checked = try context.scanForWriting(on: workers) {
+        if needsCapacity, !needsBase, let checked = try context.scanForWriting(on: workers) {
             // If only one backup is left, a newer one frees the changes since then.
             isAsked = try !makeRoom(for: 2 * databaseBytes, checked)
         }
@@ -104,7 +106,7 @@ final class BaseBackups {
             $0.successes += 1
         }
         // Older backups may be deleted only now that a verified one is in place.
-        context.progress.withLock { _ = $0.histories.insert(name.history) }
+        context.progress.withLock { _ = $0.timelineIDs.insert(name.timelineID) }
         let after = try context.scan(on: workers)
         let expired = after.expired(after: name)
         let location = context.store.location
@@ -159,12 +161,12 @@ final class BaseBackups {
     ///
     /// - Returns: whether it has deleted any, or there was room anyway.
     private func makeRoom(for bytes: UInt64, _ plan: BackupPlan) throws -> Bool {
-        func hasRoom() throws -> Bool {
+        func hasCapacity() throws -> Bool {
             try workers.run { [store = context.store] _ in (try? store.checkSpace(for: bytes)) != nil }
         }
         var removed: [BackupName] = []
         for oldest in plan.dispensable(at: clock.wallTime().wholeSeconds) {
-            if try hasRoom() { break }
+            if try hasCapacity() { break }
             removed.append(oldest)
             try remove(removed, plan)
             node.report(
@@ -172,7 +174,7 @@ final class BaseBackups {
                     .warning,
                     "the volume of \(context.store.location) is full, so the backup \(oldest.text) was deleted early"))
         }
-        return try !removed.isEmpty || hasRoom()
+        return try !removed.isEmpty || hasCapacity()
     }
 
     /// The base backups go first, so an interruption leaves no gap after one.

@@ -29,7 +29,7 @@ final class ChangeShipper {
     private var end: ArchiveEnd? {
         didSet {
             context.progress.withLock {
-                if end?.history != $0.run?.history { $0.lostThrough = 0 }
+                if end?.timelineID != $0.run?.timelineID { $0.lostThrough = 0 }
                 $0.run = end
             }
         }
@@ -73,7 +73,7 @@ final class ChangeShipper {
                 throw ArchiveError("only other members have the entries before them")
             }
             // A member that catches up for its first attempt may learn only then of an alarm.
-            if let obstacle { throw ArchiveError(obstacle) }
+            if let reasonNotToShip { throw ArchiveError(reasonNotToShip) }
         } catch {
             context.warnOfUnarchivedChanges(because: "\(error)")
         }
@@ -81,7 +81,7 @@ final class ChangeShipper {
     }
 
     /// What keeps the writes of clients from being restorable, although no upload has failed.
-    private var obstacle: String? {
+    private var reasonNotToShip: String? {
         let serving = node.status.serving
         // The cluster has no writes of clients yet, or it continues without this member.
         if serving.level == .administration || serving == .evicted { return nil }
@@ -97,7 +97,7 @@ final class ChangeShipper {
             context.statistics.withLock { $0.areChangesFailing = false }
         } catch {
             if error is DiskSpace.Missing {
-                context.progress.withLock { $0.needsRoom = true }
+                context.progress.withLock { $0.needsCapacity = true }
                 wakeBases()
             }
             due = clock.now() + backoff.next()
@@ -141,8 +141,8 @@ final class ChangeShipper {
 
     /// - Returns: the time until which this member waits for a stand-in; nil if it does not wait.
     private func ship() throws -> Instant? {
-        // A base backup has begun the next history, or another member has begun one for the same data.
-        if let history = end?.history, context.progress.withLock({ $0.hasReplaced(history) }) { resign() }
+        // A base backup has begun the next timeline, or another member has begun one for the same data.
+        if let timelineID = end?.timelineID, context.progress.withLock({ $0.hasReplaced(timelineID) }) { resign() }
         if end == nil { end = try findEnd() }
         guard let archived = end?.index, applied > archived else { return nil }
         let log = try calls.appliedLog(from: archived + 1)
@@ -157,7 +157,7 @@ final class ChangeShipper {
         let name = ChangesName(
             cluster: node.clusterID, time: log.times.newestSecond ?? clock.wallTime().wholeSeconds,
             revision: log.revision,
-            history: end.history,
+            timelineID: end.timelineID,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
             isEncrypted: !context.options.recipients.isEmpty)
         let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
@@ -176,7 +176,7 @@ final class ChangeShipper {
         guard let timeline = try context.scanForWriting(on: workers)?.timeline else { return nil }
         let end = ArchiveEnd(of: timeline)
         if end.index > 0 { return end }
-        return ArchiveEnd(history: end.history, index: try calls.appliedLog(from: applied).forkIndex)
+        return ArchiveEnd(timelineID: end.timelineID, index: try calls.appliedLog(from: applied).forkIndex)
     }
 
     /// Moves `end` past the entries that this member lacks. After a restart or a snapshot another member may still have them, and
@@ -190,7 +190,7 @@ final class ChangeShipper {
         try merge()
         end = try findEnd()
         guard let end, end.index < index else { return nil }
-        if end.hasChanges || context.progress.withLock({ $0.base?.history == end.history }) {
+        if end.hasChanges || context.progress.withLock({ $0.base?.timelineID == end.timelineID }) {
             let wait = ShippingTurn.standInTime(after: end.index, log, context.view(), options: context.options)
             if clock.now() < since + wait { return since + wait }
             let text =
@@ -198,7 +198,7 @@ final class ChangeShipper {
                 + "longer has in memory; a base backup will follow the gap"
             node.report(.note(.warning, text))
         }
-        self.end = ArchiveEnd(history: end.history, index: index)
+        self.end = ArchiveEnd(timelineID: end.timelineID, index: index)
         wakeBases()
         return nil
     }
@@ -224,8 +224,8 @@ final class ChangeShipper {
         let objects = exchange(&small, with: [])
         let names = objects.map(\.name)
         guard names.count > 1, let first = names.first, var merged = names.last else { return }
-        // After a rollback, the object would cover the old history's own entries, and a restore would prefer it.
-        if context.progress.withLock({ $0.hasReplaced(first.history) }) { return }
+        // After a rollback, the object would cover the old timeline's own entries, and a restore would prefer it.
+        if context.progress.withLock({ $0.hasReplaced(first.timelineID) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
         try write(objects.map(\.frames), as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.

@@ -7,22 +7,22 @@ import Synchronization
 package struct BackupAnnouncement: Hashable, Sendable {
     /// Seconds since 1970.
     package var time: Int64
-    package var history: UInt32
+    package var timelineID: UInt32
 
-    package init(time: Int64, history: UInt32) {
+    package init(time: Int64, timelineID: UInt32) {
         self.time = time
-        self.history = history
+        self.timelineID = timelineID
     }
 
-    /// Nil unless the line is `TIME HISTORY`, with the history in hexadecimal.
+    /// Nil unless the line is `TIME HISTORY`, with the timeline in hexadecimal.
     init?(_ line: String) {
         let parts = line.split(separator: " ")
-        guard parts.count == 2, let time = Int64(parts[0]), time > 0, let history = UInt32(parts[1], radix: 16)
+        guard parts.count == 2, let time = Int64(parts[0]), time > 0, let timelineID = UInt32(parts[1], radix: 16)
         else { return nil }
-        self.init(time: time, history: history)
+        self.init(time: time, timelineID: timelineID)
     }
 
-    var line: String { "\(time) \(history.hexadecimal)" }
+    var line: String { "\(time) \(timelineID.hexadecimal)" }
 }
 
 /// How far a member has archived the changes.

@@ -56,9 +56,9 @@ struct ShippingTurn {
     }
 }
 
-/// The end of a history in the archive.
+/// The end of a timeline in the archive.
 struct ArchiveEnd: Equatable {
-    var history: UInt32
+    var timelineID: UInt32
     /// The last entry; 0 if there is none.
     var index: LogIndex
     /// Since this entry there is no gap.
@@ -67,14 +67,14 @@ struct ArchiveEnd: Equatable {
     /// Whether an object of changes ends here.
     var hasChanges: Bool { index >= runStart }
 
-    init(history: UInt32, index: LogIndex) {
-        self.history = history
+    init(timelineID: UInt32, index: LogIndex) {
+        self.timelineID = timelineID
         self.index = index
         runStart = index + 1
     }
 
     init(of timeline: Timeline) {
-        self.init(history: timeline.history, index: timeline.bases.compactMap(\.index).min() ?? 0)
+        self.init(timelineID: timeline.id, index: timeline.bases.compactMap(\.index).min() ?? 0)
         guard let (first, last) = timeline.runs.last, last.indexes.upperBound > index else { return }
         index = last.indexes.upperBound
         runStart = first

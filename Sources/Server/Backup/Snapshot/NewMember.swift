@@ -17,8 +17,8 @@ struct NewMember {
     /// The log after the applied entry. An empty command changes nothing.
     var entries: [(term: UInt64, command: [UInt8])] = []
     var hardState = WALHardState()
-    /// The history that begins here. The first leader assigns its id.
-    var history = HistoryIdentity(.etcdImport)
+    /// The lineage that begins here. The first leader assigns its id.
+    var lineage = Lineage(.etcdImport)
 
     var lastIndex: UInt64 { meta.appliedIndex &+ UInt64(entries.count) }
     var lastTerm: UInt64 { entries.last?.term ?? meta.appliedTerm }
@@ -55,7 +55,7 @@ struct NewMember {
 
     private func writeState(to backend: Backend) throws(BackendError) {
         var meta = meta
-        meta.begin(history, members: members)
+        meta.begin(lineage, members: members)
         let changes =
             members.map(StoredState.member) + removedIDs.map { StoredState.removedMember($0, isRemoved: true) }
             + alarms.map(StoredState.alarm) + meta.changes

@@ -124,13 +124,13 @@ package struct SnapshotRestore {
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
-        member.history = meta.history.restored(from: ConfState(stored: meta.confState)?.members ?? [])
+        member.lineage = meta.lineage.restored(from: ConfState(stored: meta.confState)?.members ?? [])
         if !commands.isEmpty {
             // All members get the same entries, so they count as committed.
             member.entries = commands.map { (meta.appliedTerm, $0) }
             member.hardState = WALHardState(term: meta.appliedTerm, commit: member.lastIndex)
         }
-        try ImportRoom(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
+        try ImportCapacity(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
         do {
             try member.write(
                 to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend, takesFile: checked != nil)
@@ -141,7 +141,7 @@ package struct SnapshotRestore {
         }
         return Outcome(
             clusterID: clusterID, memberID: own.id, revision: meta.currentRevision,
-            totalKeys: report.totalKeys, isCompacted: bump != .amount(0), isRaisedLater: meta.history.owesRevision,
+            totalKeys: report.totalKeys, isCompacted: bump != .amount(0), isRaisedLater: meta.lineage.needsRevisionBump,
             isFromEtcd: report.isFromEtcd, laterEntries: commands.count
         )
     }
@@ -175,7 +175,7 @@ package struct SnapshotRestore {
         var meta = old
         meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
         meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
-        meta.history.owesRevision = false
+        meta.lineage.needsRevisionBump = false
         switch bump {
         case .amount(0): return meta
         case .amount(let amount):

@@ -82,7 +82,7 @@ extension Topic {
                         // Other programs write in bursts, so a large disk counts only once most of it is used.
                         let size = member["moonraft_disk_size_bytes"]
                         if free < max(size / 5, 4e9),
-                            let forecast = member.figures.forecast(now: member.current, room: \.diskFreeBytes)
+                            let forecast = member.statistics.forecast(now: member.current, freeBytes: \.diskFreeBytes)
                         {
                             return ["\(left) \(forecast.text)"]
                         }
@@ -132,8 +132,8 @@ extension Topic {
                         let share =
                             "The database uses \(Quantity.percent(used / quota)) of its quota of \(Quantity.size(quota))."
                         guard
-                            let forecast = member.figures.forecast(
-                                now: member.current, room: { Float(quota) - $0.databaseBytes })
+                            let forecast = member.statistics.forecast(
+                                now: member.current, freeBytes: { Float(quota) - $0.databaseBytes })
                         else {
                             return when(used > 0.8 * quota, Symptom(share))
                         }
@@ -298,8 +298,9 @@ extension Topic {
                     command: "moonctl snapshot save now.db",
                     detector: .member { member in
                         guard member["moonraft_backup_failing"] == 1 else { return [] }
-                        let reason = member.marks.all.last { $0.text.hasPrefix(MarkLog.backupFailure) }?.text.dropFirst(
-                            MarkLog.backupFailure.count)
+                        let reason = member.annotations.all.last { $0.text.hasPrefix(AnnotationLog.backupFailure) }?
+                            .text.dropFirst(
+                                AnnotationLog.backupFailure.count)
                         return ["The backups fail: \(reason ?? "the log says why")."]
                     },
                     alerts: [
@@ -374,7 +375,7 @@ extension MemberRecord {
     }
 }
 
-extension FigureHistory.Forecast {
+extension StatisticsTimeSeries.Forecast {
     fileprivate var text: String {
         "At \(Quantity.size(bytesPerSecond * 60)) a minute, it will be full in \(Quantity.period(seconds))."
     }

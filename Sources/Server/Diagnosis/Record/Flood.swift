@@ -23,7 +23,7 @@ struct Flood {
     private let start: Double
 
     /// - Parameter previous: the flood of the last sample. It goes on although its own load has become a part of the history.
-    init?(_ load: LoadHistory, uptime: Double, after previous: Flood?) {
+    init?(_ load: LoadTimeSeries, uptime: Double, after previous: Flood?) {
         let now = load.now
         guard now.seconds >= 2 else { return nil }
         for (measure, minimum) in [

@@ -32,9 +32,9 @@ package struct MemberSample {
 package struct MemberRecord {
     package static let maxWatchers = 20
 
-    private(set) var metrics = MetricHistory()
-    private(set) var figures = FigureHistory()
-    private(set) var load = LoadHistory()
+    private(set) var metrics = MetricTimeSeries()
+    private(set) var statistics = StatisticsTimeSeries()
+    private(set) var load = LoadTimeSeries()
     private(set) var flood: Flood?
     private(set) var facts = MemberSample.Facts()
     /// The furthest behind first.
@@ -42,10 +42,10 @@ package struct MemberRecord {
     /// Of the last sample, in seconds since 1970.
     private(set) var time: Int64 = 0
     private(set) var uptime = 0.0
-    let marks: MarkLog
+    let annotations: AnnotationLog
     private var sampledAt: Instant?
 
-    package init(marks: MarkLog) { self.marks = marks }
+    package init(annotations: AnnotationLog) { self.annotations = annotations }
 
     /// - Parameter time: the same moment as `now`, in seconds since 1970.
     package mutating func add(_ sample: MemberSample, at now: Instant, time: Int64) {
@@ -56,15 +56,15 @@ package struct MemberRecord {
         self.time = time
         facts = sample.facts
         metrics.add(sample.metrics, at: now)
-        if figures.isDue(at: time) {
-            figures.add(.init(metrics.window(.seconds(FigureHistory.stepSeconds - 1)), time: time))
+        if statistics.isDue(at: time) {
+            statistics.add(.init(metrics.window(.seconds(StatisticsTimeSeries.stepSeconds - 1)), time: time))
         }
         load.add(Self.load(sample, sinceLast))
         flood = Flood(load, uptime: uptime, after: flood)
         follow(sample.watchers, after: seconds)
     }
 
-    /// The figures of the last few seconds.
+    /// The statistics of the last few seconds.
     var current: Moonraftpb_MemberFigures { .init(metrics.window(.seconds(2)), time: time) }
 
     private static func load(_ sample: MemberSample, _ window: MetricWindow) -> LoadTable {

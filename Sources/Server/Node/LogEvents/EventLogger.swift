@@ -39,7 +39,7 @@ package final class EventLogger: Sendable {
         let now = Instant.now
         var decision = budget.withLock { $0.decide(event, now: now) }
         if case .report = decision, !queue.offer(.event(event)) {
-            decision = budget.withLock { $0.decide(event, now: now, hasRoom: false) }
+            decision = budget.withLock { $0.decide(event, now: now, hasCapacity: false) }
         }
         if case .leaveOut(isFirst: true) = decision { queue.post(.leftOut) }
     }

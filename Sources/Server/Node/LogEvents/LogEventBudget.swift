@@ -46,8 +46,8 @@ struct LogEventBudget {
 
     /// Decides whether to write an event. An omitted event is kept as the newest of its topic.
     ///
-    /// - Parameter hasRoom: false omits the event in any case.
-    mutating func decide(_ event: NodeLogEvent, now: Instant, hasRoom: Bool = true) -> Decision {
+    /// - Parameter hasCapacity: false omits the event in any case.
+    mutating func decide(_ event: NodeLogEvent, now: Instant, hasCapacity: Bool = true) -> Decision {
         var topic = event.topic
         if topics.count >= Self.maxTopics, topics[topic] == nil {
             topics = topics.filter { !$0.value.isOver(at: now) }
@@ -57,7 +57,7 @@ struct LogEventBudget {
         defer { topics[topic] = usage }
         // The summary of omitted events must come before the lines of the next period.
         if usage.newest == nil { usage.lines.refill(now: now) }
-        if hasRoom, usage.lines.takeWithoutRefill() { return .report }
+        if hasCapacity, usage.lines.takeWithoutRefill() { return .report }
         let isFirst = usage.newest == nil
         usage.leftOut += 1
         usage.newest = (event, now)

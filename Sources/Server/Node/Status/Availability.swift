@@ -7,8 +7,8 @@ package struct Availability: ~Copyable, Sendable {
     private let secondsWithoutTurn = Atomic<UInt64>(0)
     /// How often this member has begun to serve nothing.
     package let outages = Atomic<UInt64>(0)
-    /// See `Replica.rivalURLs`. Current only while this member has conceded.
-    package let rivalURLs = Mutex<[String]>([])
+    /// See `Replica.divergedPeerURLs`. Current only while this member has conceded.
+    package let divergedPeerURLs = Mutex<[String]>([])
     /// See `Replica.advice`.
     package let advice = Mutex<String?>(nil)
 
@@ -18,7 +18,7 @@ package struct Availability: ~Copyable, Sendable {
     func publish(_ replica: Replica) {
         secondsWithoutTurn.store(0, ordering: .relaxed)
         let serving = replica.serving
-        if serving == .otherHistory { rivalURLs.withLock { $0 = replica.rivalURLs } }
+        if serving == .otherHistory { divergedPeerURLs.withLock { $0 = replica.divergedPeerURLs } }
         set(serving)
     }
 

@@ -56,7 +56,7 @@ import Synchronization
         term.store(replica.term, ordering: .relaxed)
         leader.store((replica.leader ?? 0).rawValue, ordering: .relaxed)
         isPublished.store(
-            replica.isPublished && replica.knowsClusterVersion && !replica.awaitsHistoryID, ordering: .relaxed)
+            replica.isPublished && replica.knowsClusterVersion && !replica.awaitsLineageID, ordering: .relaxed)
         isLearner.store(replica.isLearner, ordering: .relaxed)
         commitIndex.store(replica.commitIndex, ordering: .relaxed)
         appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)

@@ -7,12 +7,13 @@ import Synchronization
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: the event loop is the owner of `isTrusted` and `owedTime`. A call can end on any thread, so the rest is locked.
+    // Unchecked: the event loop is the owner of `isTrusted` and `unchargedTime`. A call can end on any thread, so the
+    // rest is locked.
     let loop: ServerLoop
     let memory: MemoryAccount
     let address: Client
     /// Time that requests used after a wait. It is charged to the connection's next quantum.
-    var owedTime = TimeAmount.zero
+    var unchargedTime = TimeAmount.zero
     private var isTrusted = false
     private let bytes = Mutex(0)
     private let hasClosed = Atomic(false)
@@ -35,8 +36,8 @@ package final class ClientShare: @unchecked Sendable {
     package var isClosed: Bool { hasClosed.load(ordering: .relaxed) }
 
     /// Whether the connection holds less than its guaranteed minimum.
-    var isBelowAssured: Bool {
-        bytes.withLock { $0 } < loop.configuration.assuredBytesPerUnauthenticatedClient
+    var isBelowReserved: Bool {
+        bytes.withLock { $0 } < loop.configuration.reservedBytesPerUnauthenticatedClient
     }
 
     /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts towards the limit
@@ -58,7 +59,7 @@ package final class ClientShare: @unchecked Sendable {
                 let fits =
                     own + count <= limits.maxBytesPerUnauthenticatedClient
                     && all + count <= limits.maxUnauthenticatedBytes
-                guard fits || own < limits.assuredBytesPerUnauthenticatedClient else { return false }
+                guard fits || own < limits.reservedBytesPerUnauthenticatedClient else { return false }
                 own += count
                 all += count
                 return true

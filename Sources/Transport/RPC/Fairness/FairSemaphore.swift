@@ -2,14 +2,14 @@ import NIOCore
 
 /// Divides a resource that requests hold for a while, such as memory. One thread at a time may use it.
 ///
-/// Each flow is assured of a small amount, which it gets whatever the others hold. Beyond that, the flows share a larger
+/// Each flow is guaranteed a small amount, which it gets whatever the others hold. Beyond that, the flows share a larger
 /// amount by fair queueing. Like the ``Scheduler``, the queue is bounded by the calls that wait in it.
 package final class FairSemaphore {
     /// A part of the resource. Release it exactly once.
     package struct Permit: Sendable {
         package let flow: Flow
         fileprivate var amount: Int
-        package let isAssured: Bool
+        package let isReserved: Bool
     }
 
     private struct Waiter {
@@ -18,31 +18,31 @@ package final class FairSemaphore {
         let resume: (Permit?) -> Void
     }
 
-    /// A weight raises the assured amount by this factor at most, because all other flows wait behind that amount.
-    private static let maxAssuredWeight = 2.0
+    /// A weight raises the reserved amount by this factor at most, because all other flows wait behind that amount.
+    private static let maxReservedWeight = 2.0
 
     /// Permits are granted while less than this is in use. So one of any size can be, unless the limit is 0.
     package var sharedLimit: Int {
         didSet { if sharedLimit > oldValue { grant() } }
     }
 
-    private let assuredAmount: Int
-    private let assuredLimit: Int
+    private let reservedAmount: Int
+    private let reservedLimit: Int
     private var sharedInUse = 0
-    private var assuredInUse = 0
-    private var assuredByFlow: [Flow: Int] = [:]
+    private var reservedInUse = 0
+    private var reservedByFlow: [Flow: Int] = [:]
     private let queue = WeightedQueue<Waiter>()
-    /// Flows that have released a part of their assured amount since the last grants.
+    /// Flows that have released a part of their reserved amount since the last grants.
     private var relieved: [Flow] = []
     private var isGranting = false
 
     /// - Parameters:
-    ///   - assuredAmount: for one flow of weight 1.
-    ///   - assuredLimit: for all flows together.
-    package init(sharedLimit: Int, assuredAmount: Int, assuredLimit: Int) {
+    ///   - reservedAmount: for one flow of weight 1.
+    ///   - reservedLimit: for all flows together.
+    package init(sharedLimit: Int, reservedAmount: Int, reservedLimit: Int) {
         self.sharedLimit = sharedLimit
-        self.assuredAmount = assuredAmount
-        self.assuredLimit = assuredLimit
+        self.reservedAmount = reservedAmount
+        self.reservedLimit = reservedLimit
     }
 
     package var hasWaiters: Bool { !queue.isEmpty }
@@ -50,7 +50,7 @@ package final class FairSemaphore {
     /// Nil if the caller must ``wait(for:in:now:then:)``.
     package func acquire(_ amount: Int, for flow: Flow) -> Permit? {
         guard queue.first(of: flow) == nil else { return nil }
-        return takeAssured(amount, flow)
+        return takeReserved(amount, flow)
             ?? (queue.isEmpty && sharedInUse < sharedLimit ? takeShared(amount, flow) : nil)
     }
 
@@ -63,7 +63,7 @@ package final class FairSemaphore {
     package func release(_ permit: Permit) {
         change(permit, by: -permit.amount)
         guard hasWaiters else { return }
-        if permit.isAssured { relieved.append(permit.flow) }
+        if permit.isReserved { relieved.append(permit.flow) }
         grant()
     }
 
@@ -79,10 +79,10 @@ package final class FairSemaphore {
         while queue.first.map({ $0.since < time }) == true { queue.next()?.job.resume(nil) }
     }
 
-    private func takeAssured(_ amount: Int, _ flow: Flow) -> Permit? {
-        let assured = Int(Double(assuredAmount) * min(flow.weight, Self.maxAssuredWeight))
-        guard assuredByFlow[flow, default: 0] + amount <= assured, assuredInUse < assuredLimit else { return nil }
-        let permit = Permit(flow: flow, amount: amount, isAssured: true)
+    private func takeReserved(_ amount: Int, _ flow: Flow) -> Permit? {
+        let reserved = Int(Double(reservedAmount) * min(flow.weight, Self.maxReservedWeight))
+        guard reservedByFlow[flow, default: 0] + amount <= reserved, reservedInUse < reservedLimit else { return nil }
+        let permit = Permit(flow: flow, amount: amount, isReserved: true)
         change(permit, by: amount)
         return permit
     }
@@ -90,14 +90,14 @@ package final class FairSemaphore {
     private func takeShared(_ amount: Int, _ flow: Flow) -> Permit {
         sharedInUse += amount
         queue.charge(flow, amount)
-        return Permit(flow: flow, amount: amount, isAssured: false)
+        return Permit(flow: flow, amount: amount, isReserved: false)
     }
 
     private func change(_ permit: Permit, by amount: Int) {
-        guard permit.isAssured else { return sharedInUse += amount }
-        assuredInUse += amount
-        let held = assuredByFlow[permit.flow, default: 0] + amount
-        assuredByFlow[permit.flow] = held == 0 ? nil : held
+        guard permit.isReserved else { return sharedInUse += amount }
+        reservedInUse += amount
+        let held = reservedByFlow[permit.flow, default: 0] + amount
+        reservedByFlow[permit.flow] = held == 0 ? nil : held
     }
 
     private func grant() {
@@ -107,7 +107,7 @@ package final class FairSemaphore {
         defer { isGranting = false }
         while true {
             if let flow = relieved.popLast() {
-                while let waiter = queue.first(of: flow), let permit = takeAssured(waiter.amount, flow) {
+                while let waiter = queue.first(of: flow), let permit = takeReserved(waiter.amount, flow) {
                     queue.removeFirst(of: flow)
                     waiter.resume(permit)
                 }

@@ -31,11 +31,11 @@ struct QuantumBudget {
 
     /// When the next quantum of an unauthenticated client may begin. That is in the past for a client that sends little.
     ///
-    /// - Parameter rivals: the other unauthenticated clients that are pausing. They count only gradually, so a client
+    /// - Parameter competitors: the other unauthenticated clients that are pausing. They count only gradually, so a client
     ///   that has one long quantum while it logs in does not wait for them.
-    func nextUnauthenticatedQuantum(rivals: Int) -> NIODeadline {
+    func nextUnauthenticatedQuantum(competitors: Int) -> NIODeadline {
         let period = TimeAmount.nanoseconds(
-            used.nanoseconds * unauthenticatedTimeDivisor * Int64(min(rivals, pauses) + 1))
+            used.nanoseconds * unauthenticatedTimeDivisor * Int64(min(competitors, pauses) + 1))
         return beganAt + min(period, used + maxUnauthenticatedPause)
     }
 

@@ -39,13 +39,13 @@ final class ReadPacer: ChannelDuplexHandler {
         }
 
         fileprivate var nextUnauthenticatedQuantum: NIODeadline {
-            budget.nextUnauthenticatedQuantum(rivals: share.loop.scheduler.pausing)
+            budget.nextUnauthenticatedQuantum(competitors: share.loop.scheduler.pausing)
         }
 
         fileprivate func mayContinue(isUnauthenticated: Bool) -> Bool {
             if isUnauthenticated {
-                budget.spend(share.owedTime)
-                share.owedTime = .zero
+                budget.spend(share.unchargedTime)
+                share.unchargedTime = .zero
             }
             guard budget.isUsedUp(isUnauthenticated: isUnauthenticated) else { return true }
             guard isUnauthenticated, nextUnauthenticatedQuantum <= clock() else { return false }

@@ -39,7 +39,7 @@ extension ServerCall {
 
     private func reserve(_ bytes: Int, _ reservation: Reservation) -> Bool {
         guard reservation.share.isUnauthenticated else { return true }
-        if !reservation.hasAskedForIdentity, !reservation.share.isBelowAssured {
+        if !reservation.hasAskedForIdentity, !reservation.share.isBelowReserved {
             reservation.hasAskedForIdentity = true
             return proveIdentity() || reservation.add(bytes)
         }
@@ -51,7 +51,7 @@ extension ServerCall {
         guard let share = unauthenticatedShare, share.isUnauthenticated else { return work() }
         let start = NIODeadline.now()
         work()
-        share.owedTime = share.owedTime + (.now() - start)
+        share.unchargedTime = share.unchargedTime + (.now() - start)
     }
 
     /// Charges a new call with its metadata, if its connection is unauthenticated. Returns false if there is no room.

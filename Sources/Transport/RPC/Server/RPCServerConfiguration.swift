@@ -68,7 +68,7 @@ package struct RPCServerConfiguration: Sendable {
     package var maxBytesPerUnauthenticatedClient = 6 << 20
     /// The same for all unauthenticated clients of the server. Each connection may still use its guaranteed minimum.
     package var maxUnauthenticatedBytes = 16 << 20
-    package var assuredBytesPerUnauthenticatedClient = 64 << 10
+    package var reservedBytesPerUnauthenticatedClient = 64 << 10
     /// The overhead that is charged for a call and for a message. The first also limits the streams of unauthenticated
     /// clients.
     package var unauthenticatedCallBytes = 4 << 10

@@ -13,9 +13,9 @@ extension ServerCall {
 
     /// Completes a unary call with its one message and status OK. A large array is not copied.
     ///
-    /// - Parameter hadRoom: the call had capacity when the response was begun, so it is not dropped now.
-    package func respond(_ message: [UInt8], hadRoom: Bool = false) {
-        guard hadRoom ? canSend(message.count) : canRespond(message.count) else { return }
+    /// - Parameter hadCapacity: the call had capacity when the response was begun, so it is not dropped now.
+    package func respond(_ message: [UInt8], hadCapacity: Bool = false) {
+        guard hadCapacity ? canSend(message.count) : canRespond(message.count) else { return }
         output.append(message: message)
         finishResponse()
     }

@@ -20,7 +20,7 @@ extension ServerCall {
         guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
         guard part.count <= missing else { return finish(.wrongLength) }
         if output.count == 0 { progressAt = loop.now }
-        if isCarried { output.beginMessage(length: part.count, flag: part.count == missing ? .lastPart : .part) }
+        if isGatewayCall { output.beginMessage(length: part.count, flag: part.count == missing ? .lastPart : .part) }
         output.append(part: part)
         partialResponse?.missingBytes -= part.count
         if part.count == missing { partialResponse = nil }

@@ -53,10 +53,10 @@ extension ServerCall: FlushedConnection {
     }
 
     /// The client has sent its whole request.
-    package func endCarriedRequest() { endRequest() }
+    package func endGatewayRequest() { endRequest() }
 
     /// Whether the call did not arrive as gRPC.
-    package var isCarried: Bool { transport != nil }
+    package var isGatewayCall: Bool { transport != nil }
 
     /// The client has disconnected.
     package func cancel() {

@@ -1,0 +1,69 @@
+// What the state machine records about its own past.
+
+import CMoonraftSupport
+import MoonraftFormats
+import MoonraftMVCC
+import MoonraftWire
+
+extension StateMachine {
+    /// Nil while this member has no state. The replica adds the end of the log.
+    package var lineageSummary: LineageSummary? {
+        guard appliedIndex > 0 else { return nil }
+        var summary = LineageSummary()
+        summary.identity = lineage
+        summary.termStarts = termStarts
+        summary.appliedIndex = appliedIndex
+        summary.appliedTerm = appliedTerm
+        summary.revision = store.currentRevision
+        summary.stateHash = runningHash
+        return summary
+    }
+
+    /// Records the first entry of a later term. Call it before the entry counts as applied.
+    func noteTermStart(index: UInt64, term: UInt64, data: [UInt8]) {
+        guard appliedIndex > 0, index == appliedIndex + 1 else { return }
+        let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
+        termStarts.append(
+            TermStarts.Start(
+                index: index, term: term, previousTerm: appliedTerm, checksum: checksum, stateHash: runningHash))
+    }
+
+    /// Each leader may propose one, and only the first has an effect.
+    func applyBeginHistory(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let request: Format_BeginHistory = try decodeProto(body)
+        guard lineage.isPending else { return ApplyResult(revision: store.currentRevision) }
+        defer { lineage.firstRevision = store.currentRevision }
+        lineage.assign(id: request.id, time: request.time)
+        guard lineage.needsRevisionBump else { return ApplyResult(revision: store.currentRevision) }
+        lineage.needsRevisionBump = false
+        let revision = RestoredRevision.after(store.currentRevision, at: request.time)
+        store.adoptRevision(revision)
+        do throws(MVCCError) {
+            try store.compact(to: revision)
+        } catch {
+            throw ApplyError(error)
+        }
+        return ApplyResult(revision: revision, effect: .revisionRaised)
+    }
+}
+
+extension Command {
+    /// - Parameters:
+    ///   - id: a random number.
+    ///   - time: microseconds since 1970.
+    package static func beginHistory(id: UInt64, time: UInt64) -> [UInt8] {
+        let request = Format_BeginHistory.with {
+            $0.id = id
+            $0.time = time
+        }
+        return encode(kind: .beginHistory, origin: .core, body: request.encoded)
+    }
+}
+
+extension Member {
+    /// Whether this id has had a log, so that it must not return with an empty one. A member publishes its client URLs
+    /// through the log. Some versions of etcd do not store these, so there a name counts too.
+    package func hasTakenPart(in lineage: Lineage?) -> Bool {
+        !clientURLs.isEmpty || (lineage?.cause == .etcdImport && !name.isEmpty)
+    }
+}

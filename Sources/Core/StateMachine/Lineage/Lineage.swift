@@ -1,0 +1,123 @@
+// The identity of a lineage. A bootstrap, a restore, an import and a forced new cluster each begin a lineage.
+//
+// etcd's cluster id cannot serve: it follows from flags, so two bootstraps share it, and a forced new cluster keeps it.
+// The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
+// lineage begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
+
+import MoonraftBase
+import MoonraftFormats
+
+/// Says which lineage a copy of the data belongs to, and where that lineage comes from.
+package struct Lineage: Equatable, Sendable {
+    /// What began a lineage. The numbers are stored.
+    package enum Cause: UInt8, Sendable {
+        /// The data is from a release before 0.6, which did not record it.
+        case unknown = 0
+        case bootstrap, restore, etcdImport, force
+    }
+
+    /// Older ancestors, and further members of a parent, are forgotten.
+    static let maxAncestors = 16
+
+    /// Random; 0 until the first leader has assigned it, and for `Cause.unknown`.
+    package private(set) var id: UInt64 = 0
+    package private(set) var cause = Cause.unknown
+    /// When the id was assigned, in microseconds since 1970. It is always later than that of the parent.
+    package private(set) var beganAt: UInt64 = 0
+    /// The ids of the lineages that this one has forked from, the parent first.
+    package private(set) var ancestors: [UInt64] = []
+    /// After a restore: members of the cluster that made the backup. They identify a parent that has no id.
+    package private(set) var parentMembers: [MemberID] = []
+    /// After a forced new cluster: the last log entry that it took over from its parent.
+    package private(set) var forkIndex: UInt64 = 0
+    /// The store's revision when the first leader assigned the id.
+    package internal(set) var firstRevision: Int64 = 0
+    /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
+    package var needsRevisionBump = false
+
+    /// A lineage without a parent.
+    package init(_ cause: Cause = .unknown) { self.cause = cause }
+
+    /// Whether the first leader has yet to assign the id, or to raise the revision.
+    package var isPending: Bool { (id == 0 && cause != .unknown) || needsRevisionBump }
+
+    /// The lineage that a restore of this one's backup begins.
+    ///
+    /// - Parameter members: the ids of the members in the backup.
+    package func restored(from members: [MemberID] = []) -> Lineage {
+        var child = child(.restore)
+        child.parentMembers = Array(members.prefix(Self.maxAncestors))
+        return child
+    }
+
+    /// The lineage that a member begins when it continues alone with a log that ends at `index`.
+    ///
+    /// - Parameters:
+    ///   - id: a random number.
+    ///   - time: microseconds since 1970.
+    package func forced(at index: UInt64, id: UInt64, time: UInt64) -> Lineage {
+        var child = child(.force)
+        child.forkIndex = index
+        child.assign(id: id, time: time)
+        return child
+    }
+
+    private func child(_ cause: Cause) -> Lineage {
+        var child = Lineage(cause)
+        child.ancestors = Array(([id] + ancestors).prefix(Self.maxAncestors))
+        child.beganAt = beganAt
+        child.needsRevisionBump = needsRevisionBump
+        return child
+    }
+
+    /// Does nothing if the lineage has an id.
+    mutating func assign(id: UInt64, time: UInt64) {
+        guard self.id == 0 else { return }
+        self.id = max(1, id)
+        beganAt = max(time, beganAt < .max ? beganAt + 1 : beganAt)
+    }
+
+    /// Whether both are one lineage. A member that has not applied the id yet is recognized by its ancestors.
+    package func isSame(as other: Lineage) -> Bool {
+        id != 0 && other.id != 0 ? id == other.id : ancestors == other.ancestors
+    }
+
+    /// Whether one descends from the other, or both from a third.
+    package func isRelated(to other: Lineage) -> Bool {
+        ([id] + ancestors).contains { $0 != 0 && ($0 == other.id || other.ancestors.contains($0)) }
+    }
+
+    /// Whether this lineage began before the other one. Of two different lineages, at most one is older.
+    package func isOlder(than other: Lineage) -> Bool {
+        (isPending ? 1 : 0, beganAt, id) < (other.isPending ? 1 : 0, other.beganAt, other.id)
+    }
+}
+
+extension Lineage: ProtobufRepresentable {
+    package init(proto: Format_HistoryIdentity) throws(ApplyError) {
+        guard proto.ancestors.count <= Self.maxAncestors, proto.parentMembers.count <= Self.maxAncestors else {
+            throw .malformed
+        }
+        id = proto.id
+        cause = Cause(rawValue: UInt8(clamping: proto.cause)) ?? .unknown
+        beganAt = proto.beganAt
+        ancestors = proto.ancestors.map(\.id)
+        forkIndex = proto.forkIndex
+        needsRevisionBump = proto.owesRevision
+        firstRevision = proto.firstRevision
+        parentMembers = proto.parentMembers.map { MemberID($0) }
+    }
+
+    package var proto: Format_HistoryIdentity {
+        .with {
+            $0.id = id
+            $0.cause = UInt32(cause.rawValue)
+            $0.beganAt = beganAt
+            $0.ancestors = ancestors.map { id in .with { $0.id = id } }
+            $0.forkIndex = forkIndex
+            $0.owesRevision = needsRevisionBump
+            $0.firstRevision = firstRevision
+            $0.parentMembers = parentMembers.map(\.rawValue)
+        }
+    }
+}

@@ -1,0 +1,172 @@
+// Applies a command to which plugins have added something. Every check comes before the first write, because nothing
+// can be rolled back afterwards.
+
+import MoonraftKVCodec
+import MoonraftMVCC
+
+extension StateMachine {
+    func applyWithWriteSet(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime)
+        throws(ApplyError) -> ApplyResult
+    {
+        let writeSet = try PluginWriteSet(
+            command.writeSet, endsLease: command.kind == .leaseRevoke && featureLevel >= .version06)
+        guard command.kind.writesKeys else { throw .malformed }
+        if let step = writeSet.timer, !timers.admits(step) { throw .timerStepTaken }
+        let stale = firstStale(writeSet.reads)
+        let plan = try WritePlan(self, command.kind, command.body, writeSet)
+        if hasReadDamage { throw .dataLoss }
+        if let stale {
+            var result = ApplyResult(error: .conflict, unmet: [stale.position], revision: store.currentRevision)
+            result.scriptEffects = [.contention(contention(writeSet, lostAt: stale))]
+            return result
+        }
+
+        openWriteSet = OpenWriteSet(writes: plan.added.withoutOverwritten, leases: writeSet.leases, now: now)
+        defer { openWriteSet = nil }
+        try check(writeSet.leases, plan.added, command, requester)
+        var result = try applyIfPreconditionsHold(command, plan, requester, now)
+        // The other errors of a result depend on the member, and concern only the response.
+        guard result.error != .preconditionNotMet else { return result }
+        if let step = writeSet.timer {
+            timers.take(step)
+            result.scriptEffects.append(.timerAdvanced)
+        }
+        if writeSet.isRetry { result.scriptEffects.append(.contention(contention(writeSet, lostAt: nil))) }
+        if !writeSet.missedBy.isEmpty, let end = endedKeys(result) {
+            for plugin in writeSet.missedBy { timers.note(end, missedBy: plugin) }
+            result.scriptEffects.append(.missed(end, plugins: writeSet.missedBy))
+        }
+        return result
+    }
+
+    /// Nil if the command has found no key to delete.
+    private func endedKeys(_ result: ApplyResult) -> MissedEnds.End? {
+        if case .leaseRevoked(let id, _, let keys) = result.effect {
+            return keys == 0 ? nil : MissedEnds.End(revision: result.revision, lease: id, keys: keys)
+        }
+        // The only other command of this kind deletes the key of a lock call.
+        return result.events == nil ? nil : MissedEnds.End(revision: result.revision, lease: 0, keys: 1)
+    }
+
+    private typealias StaleRead = (position: Int, key: [UInt8])
+
+    private func contention(_ writeSet: PluginWriteSet, lostAt stale: StaleRead?) -> Contention {
+        let first = stale.map { [writeSet.reads[$0.position].interval] } ?? []
+        var contention = Contention(
+            proposer: writeSet.proposer, isLost: stale != nil,
+            ranges: first + Contention.cover(writeSet.reads.map(\.interval), limit: Contention.maxRanges - 1),
+            reservationMilliseconds: writeSet.reservationMilliseconds)
+        contention.isRepeated = writeSet.isRetry
+        contention.changedKey = stale?.key ?? []
+        return contention
+    }
+
+    // MARK: Checks
+
+    private func firstStale(_ reads: [TrackedRead]) -> StaleRead? {
+        store.begin(reader: reader)
+        defer { store.commit(reason: .client) }
+        for (position, read) in reads.enumerated() {
+            var changed: [UInt8]?
+            let isValid = read.key.withUnsafeBytes { key in
+                read.rangeEnd.withUnsafeBytes { holds(read.expectation, key, $0, &changed) }
+            }
+            if !isValid { return (position, changed ?? read.key) }
+        }
+        return nil
+    }
+
+    /// - Parameter changed: gets a key that was written since the read, if one is found.
+    private func holds(
+        _ expectation: TrackedRead.Expectation, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer,
+        _ changed: inout [UInt8]?
+    ) -> Bool {
+        var total: LiveTotal { store.total(inTransaction: key, rangeEnd: rangeEnd) }
+        switch expectation {
+        case .keys(let keys): return total.keys == keys
+        case .keysAtLeast(let keys): return total.keys >= keys
+        case .size(let keys, let bytes): return total == LiveTotal(keys: keys, bytes: bytes)
+        case .value(let value):
+            return store.metadata(inTransaction: key).flatMap(keyValue)?.value.elementsEqual(value) ?? false
+        case .unchanged(let keys, let revision):
+            // The range may have grown a lot, so the search for the changed key ends after as many as the script has seen.
+            var visited = 0
+            store.metadataInRange(key: key, rangeEnd: rangeEnd) { key, metadata in
+                if metadata.modRevision > revision { changed = key.array }
+                visited += 1
+                return changed == nil && visited <= keys
+            }
+            return changed == nil && visited == keys
+        case .leased(let id, let keys, let revision):
+            // Without the lease, the command itself fails.
+            guard let lease = lessor.lease(id) else { return true }
+            let interval = KeyInterval(key.array, rangeEnd.array)
+            let found = lease.keys.lazy.map(\.bytes).filter(interval.contains)
+            changed = found.filter { [store] key in
+                key.withUnsafeBytes { store.metadata(inTransaction: $0)?.modRevision ?? .max } > revision
+            }.min { $0.lexicographicallyPrecedes($1) }
+            return changed == nil && found.count == keys
+        }
+    }
+
+    /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `permissionDenied`, `corrupt`, `noSpace`.
+    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts, _ requester: AuthorizedUser?)
+        throws(ApplyError)
+    {
+        for lease in leases where lease.ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }
+        let revoked = command.kind == .leaseRevoke ? try NumberFields(command.body)[1] : 0
+        for write in writes where write.lease != 0 {
+            guard hasLease(write.lease), write.lease != revoked else { throw .leaseNotFound }
+        }
+        try checkLeases(of: writes, requester)
+        try rejectGrowth(cost: writes.reduce(0) { $0 &+ $1.cost })
+    }
+
+    // MARK: Inside the open transaction
+
+    /// The lease that the running command may grant under this id.
+    func sharedLease(_ id: Int64) -> SharedLease? { openWriteSet?.leases.first { $0.id == id } }
+
+    /// Whether a put of the running command can use this lease.
+    func hasLease(_ id: Int64) -> Bool { lessor.contains(id) || sharedLease(id) != nil }
+
+    /// Grants a shared lease when the first key needs it.
+    func grantIfShared(_ id: Int64) {
+        guard let now = openWriteSet?.now, !lessor.contains(id), let lease = sharedLease(id) else { return }
+        do throws(ApplyError) {
+            _ = try lessor.grant(id: id, ttlSeconds: lease.ttlSeconds, isShared: true, now: now)
+        } catch {
+            preconditionFailure("the checked lease \(id) with a TTL of \(lease.ttlSeconds) s is not granted: \(error)")
+        }
+    }
+
+    /// Ends the transaction of a command that has succeeded, after the writes that plugins have added to it.
+    @inline(__always) func commitWrites(reason: EventReason) -> EventBatch? {
+        guard let writes = openWriteSet?.writes else { return store.commit(reason: reason) }
+        return commit(adding: writes, reason: reason)
+    }
+
+    private func commit(adding writes: [AddedWrite], reason: EventReason) -> EventBatch? {
+        var authors: [EventAuthor] = []
+        for write in writes {
+            if authors.last?.name != write.author {
+                authors.append(EventAuthor(name: write.author, firstEvent: store.transactionChanges))
+            }
+            write.key.withUnsafeBytes { key in
+                guard let value = write.value else {
+                    return write.rangeEnd.withUnsafeBytes { _ = delete(key, $0) }
+                }
+                // The client that last used the lease may have no permission for this key.
+                lessor.lease(write.lease)?.writer = nil
+                if write.lease != 0, featureLevel >= .version06 { lessor.noteCause(of: write) }
+                value.withUnsafeBytes { put(key, $0, lease: write.lease) }
+            }
+        }
+        return store.commit(reason: reason, authors: authors)
+    }
+}
+
+extension Command.Kind {
+    /// Whether plugins can add writes to such a command.
+    fileprivate var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn || self == .leaseRevoke }
+}

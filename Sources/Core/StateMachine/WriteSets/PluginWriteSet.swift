@@ -1,0 +1,185 @@
+// What plugins add to a command: writes, and the reads on which their decision rests. All of it is literal data. Each
+// member checks the reads when it applies the command, and then runs the writes in the command's revision.
+//
+// An entry has its write set between the preconditions and the body (Command.swift), as the message
+// `Additions` of proto/formats/state.proto.
+
+import MoonraftFormats
+import MoonraftKVCodec
+
+/// The write set of one command.
+package struct PluginWriteSet: Equatable, Sendable {
+    /// The maximum number of added writes, and of tracked reads, of one command.
+    package static let maxWrites = 1_000
+    package static let maxReads = 2_000
+    /// What each key of a lease adds to both limits when the lease ends. Only the size of an entry bounds these.
+    package static let maxMoreForEachLeaseKey = 4
+
+    /// The event loop that evaluated the request; never 0. It only matters for ``Contention``.
+    package var proposer: UInt64 = 1
+    /// If one of them no longer holds, the command changes nothing and fails with `conflict`.
+    package var reads: [TrackedRead] = []
+    /// They run after the operations of the command, in this order.
+    package var writes: [AddedWrite] = []
+    package var leases: [SharedLease] = []
+    package var timer: TimerStep?
+    /// How long other proposers should leave the keys of `reads` alone after a conflict.
+    package var reservationMilliseconds: UInt64 = 0
+    /// Whether an earlier entry of the same request has had a conflict.
+    package var isRetry = false
+    /// The plugins that should have seen the keys that the command ends, and have not.
+    package var missedBy: [String] = []
+
+    package init() {}
+
+    package var encoded: [UInt8] {
+        ByteWriter.encode { writer in
+            writer.uint64(1, proposer)
+            for read in reads { writer.nested(2, read.encode) }
+            for write in writes { writer.nested(3, write.encode) }
+            for lease in leases {
+                writer.nested(4) {
+                    $0.int64(1, lease.id)
+                    $0.int64(2, lease.ttlSeconds)
+                    $0.int64(3, lease.lifetimeSeconds)
+                }
+            }
+            if let timer { writer.message(5, timer.encoded) }
+            writer.uint64(6, reservationMilliseconds)
+            writer.bool(7, isRetry)
+            for plugin in missedBy { writer.message(8, Array(plugin.utf8)) }
+        }
+    }
+
+    /// - Parameter endsLease: whether there may be more writes and reads than otherwise.
+    /// - Throws: `malformed`.
+    package init(_ bytes: UnsafeRawBufferPointer, endsLease: Bool = false) throws(ApplyError) {
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: proposer = try reader.uint64(tag)
+            case 2: reads.append(try TrackedRead(try reader.slice(tag)))
+            case 3: writes.append(try AddedWrite(try reader.slice(tag)))
+            case 4:
+                guard let fields = try? NumberFields(try reader.slice(tag)), fields[1] != 0 else { throw .truncated }
+                leases.append(SharedLease(id: fields[1], ttlSeconds: fields[2], lifetimeSeconds: fields[3]))
+            case 5:
+                guard let step = try? TimerStep(try reader.slice(tag)) else { throw .truncated }
+                timer = step
+            case 6: reservationMilliseconds = try reader.uint64(tag)
+            case 7: isRetry = try reader.bool(tag)
+            case 8: missedBy.append(try reader.text(tag))
+            default: try reader.skip(tag)
+            }
+        }
+        guard endsLease || (writes.count <= Self.maxWrites && reads.count <= Self.maxReads) else { throw .malformed }
+    }
+}
+
+/// The write set of the command that is being applied.
+struct OpenWriteSet {
+    /// The writes that run.
+    let writes: [AddedWrite]
+    let leases: [SharedLease]
+    let now: LeaseTime
+}
+
+/// A put or a delete that a plugin adds to a command.
+package struct AddedWrite: Equatable, Sendable {
+    /// The id of the plugin's binding.
+    package var author: String
+    /// The write runs only if the operation with this path runs (`success.0.failure.1`). Empty: always.
+    package var path: String
+    package var key: [UInt8]
+    /// Only for a delete.
+    package var rangeEnd: [UInt8]
+    /// Nil for a delete.
+    package var value: [UInt8]?
+    package var lease: Int64
+    /// Of a put with a lease; nil if no client has asked for the write.
+    package var cause: AttachmentCause?
+
+    package init(
+        author: String, path: String = "", key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8]?, lease: Int64 = 0
+    ) {
+        self.author = author
+        self.path = path
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.value = value
+        self.lease = lease
+    }
+
+    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        self.init(author: "", key: [], value: nil)
+        var reader = ProtoReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: author = try reader.text(tag)
+            case 2: path = try reader.text(tag)
+            case 3:
+                let put = try PutRequestView(try reader.slice(tag))
+                key = put.key.array
+                rangeEnd = []
+                value = put.value.array
+                lease = put.lease
+            case 4:
+                let delete = try DeleteRangeRequestView(try reader.slice(tag))
+                key = delete.key.array
+                rangeEnd = delete.rangeEnd.array
+                value = nil
+                lease = 0
+            case 5:
+                guard let proto = try? Format_Cause(decoding: try reader.slice(tag)) else { throw .truncated }
+                cause = AttachmentCause(proto: proto)
+            default: try reader.skip(tag)
+            }
+        }
+        if key.isEmpty { throw .truncated }
+    }
+
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.string(1, author)
+        writer.string(2, path)
+        writer.nested(value == nil ? 4 : 3) {
+            $0.data(1, key)
+            $0.data(2, value ?? rangeEnd)
+            $0.int64(3, lease)
+        }
+        if let cause { writer.message(5, cause.encoded) }
+    }
+
+    /// What it counts towards the quota, in bytes.
+    var cost: Int64 { value.map { QuotaCost.keyOverhead &+ Int64(key.count &+ $0.count) } ?? 0 }
+}
+
+extension [AddedWrite] {
+    /// Leaves out each write of a single key that a later write undoes, so watchers get one event for such a key.
+    var withoutOverwritten: Self {
+        guard count > 1 else { return self }
+        var later: Set<[UInt8]> = []
+        var laterRanges: [KeyInterval] = []
+        return reversed().filter { write in
+            guard write.rangeEnd.isEmpty else {
+                laterRanges.append(KeyInterval(write.key, write.rangeEnd))
+                return true
+            }
+            return later.insert(write.key).inserted && !laterRanges.contains { $0.contains(write.key) }
+        }.reversed()
+    }
+}
+
+/// A lease for keys that a plugin gives about the same end of life. The first put that uses it grants it. Clients can
+/// neither renew nor revoke it.
+package struct SharedLease: Equatable, Sendable {
+    package var id: Int64
+    /// The TTL of the lease if this command grants it.
+    package var ttlSeconds: Int64
+    /// The lifetime that the plugin has asked for. It is a little shorter.
+    package var lifetimeSeconds: Int64
+
+    package init(id: Int64, ttlSeconds: Int64, lifetimeSeconds: Int64) {
+        self.id = id
+        self.ttlSeconds = ttlSeconds
+        self.lifetimeSeconds = lifetimeSeconds
+    }
+}

@@ -1,0 +1,169 @@
+// The schedule of the plugins' timers is replicated. Each step of a run is one command, which also advances the state of
+// its timer. Only one command can follow a state, so a step that two leaders have run takes effect once.
+// A job is a timer without a schedule.
+
+import MoonraftFormats
+
+/// How far a timer or a job has come.
+package struct TimerState: Equatable, Sendable {
+    package static let maxCursorBytes = 4096
+
+    /// The number of steps since the timer was first seen.
+    package var sequence: UInt64 = 0
+    /// When its last run began, in milliseconds since 1970 on the clock of the leader at that time.
+    package var startedAt: Int64 = 0
+    /// The number of steps of that run.
+    package var steps: UInt64 = 0
+    /// Where that run continues; nil if it has ended.
+    package var cursor: [UInt8]?
+
+    // Release 0.5 drops the other fields, so they stay empty below level 0.6.
+    /// The version of the plugin that began that run.
+    package var version = ""
+    /// When a run last came to its end, like `startedAt`; 0 if none has.
+    package var completedAt: Int64 = 0
+    /// Nil for a timer.
+    package var job: JobState?
+
+    package init() {}
+
+}
+
+/// A timer with its state after a command.
+package struct TimerStep: Equatable, Sendable, ProtobufRepresentable {
+    package enum Kind: Int, Sendable {
+        case advance
+        /// The last step of a job that makes up for the ends of keys which its plugin had missed before the run.
+        case repair
+        /// Ends the run of a job, whichever step it has reached. Only the number of the run counts in `state`.
+        case cancel
+        /// Gives up the missed ends up to the revision of the job, which cannot be repaired.
+        case abandon
+    }
+
+    static let maxNameBytes = 256
+
+    /// `BINDING/NAME`.
+    package var timer = ""
+    package var state = TimerState()
+    package var kind = Kind.advance
+
+    package init(timer: String, state: TimerState, kind: Kind = .advance) {
+        self.kind = kind
+        self.timer = timer
+        self.state = state
+    }
+
+    package init(proto: Format_TimerStep) throws(ApplyError) {
+        guard (1...Self.maxNameBytes).contains(proto.timer.utf8.count),
+            proto.state.cursor.count <= TimerState.maxCursorBytes, let kind = Kind(rawValue: proto.kind.rawValue)
+        else { throw .malformed }
+        timer = proto.timer
+        state.sequence = proto.state.sequence
+        state.startedAt = proto.state.startedAt
+        state.steps = proto.state.steps
+        state.cursor = proto.state.hasCursor ? Array(proto.state.cursor) : nil
+        state.version = proto.state.version
+        state.completedAt = proto.state.completedAt
+        state.job = proto.state.hasJob ? try JobState(proto: proto.state.job) : nil
+        self.kind = kind
+    }
+
+    package var proto: Format_TimerStep {
+        .with {
+            $0.timer = timer
+            $0.state.sequence = state.sequence
+            $0.state.startedAt = state.startedAt
+            $0.state.steps = state.steps
+            if let cursor = state.cursor { $0.state.cursor = .init(cursor) }
+            $0.state.version = state.version
+            $0.state.completedAt = state.completedAt
+            if let job = state.job { $0.state.job = job.proto }
+            $0.kind = .init(rawValue: kind.rawValue) ?? .advance
+        }
+    }
+}
+
+/// The states of all timers and jobs, and the ends of keys that plugins have missed.
+package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
+    /// Beyond this number, the timer whose last run is the oldest is forgotten.
+    static let maxTimers = 1024
+
+    /// Beyond this number, the plugin whose last miss is the oldest is forgotten.
+    static let maxPluginsWithMisses = 256
+
+    /// By `BINDING/NAME`.
+    package private(set) var states: [String: TimerState] = [:]
+    /// By the id of the binding.
+    package private(set) var missed: [String: MissedEnds] = [:]
+
+    package init() {}
+
+    package subscript(timer: String) -> TimerState? { states[timer] }
+
+    var isEmpty: Bool { states.isEmpty && missed.isEmpty }
+
+    /// Whether a step directly follows the state of its timer.
+    func admits(_ step: TimerStep) -> Bool {
+        let last = states[step.timer]
+        if step.kind == .cancel {
+            return last?.cursor != nil && last?.job != nil && last?.job?.run == step.state.job?.run
+        }
+        return step.state.sequence == (last?.sequence ?? 0) &+ 1
+    }
+
+    mutating func take(_ step: TimerStep) {
+        if states[step.timer] == nil, states.count >= Self.maxTimers,
+            let oldest = states.min(by: { ($0.value.startedAt, $0.key) < ($1.value.startedAt, $1.key) })
+        {
+            states[oldest.key] = nil
+        }
+        var state = step.state
+        if let last = states[step.timer], let job = last.job, job.run == state.job?.run {
+            if step.kind == .cancel {
+                state = last
+                state.sequence &+= 1
+                state.cursor = nil
+                state.job?.isCancelled = true
+            } else {
+                let findings = job.findings + (state.job?.findings ?? [])
+                state.job?.findings = Array(findings.prefix(JobState.maxFindings))
+            }
+        }
+        states[step.timer] = state
+        if step.kind == .repair || step.kind == .abandon, let job = state.job {
+            let plugin = String(step.timer.prefix { $0 != "/" })
+            missed[plugin] = missed[plugin]?.after(job.revision, dropsUnlisted: step.kind == .abandon)
+        }
+    }
+
+    mutating func note(_ end: MissedEnds.End, missedBy plugin: String) {
+        missed[plugin, default: MissedEnds()].add(end)
+        guard missed.count > Self.maxPluginsWithMisses else { return }
+        let oldest = missed.map { ($0.value.recent.last?.revision ?? 0, $0.key) }.min(by: <)
+        if let (_, plugin) = oldest { missed[plugin] = nil }
+    }
+
+    package init(proto: Format_Timers) throws(ApplyError) {
+        for step in proto.timers { take(try TimerStep(proto: step)) }
+        for ends in proto.missed { missed[ends.plugin] = MissedEnds(proto: ends) }
+    }
+
+    package var proto: Format_Timers {
+        let steps = states.sorted { $0.key < $1.key }.map { TimerStep(timer: $0.key, state: $0.value) }
+        return .with {
+            $0.timers = steps.map(\.proto)
+            $0.missed = missed.sorted { $0.key < $1.key }.map { $0.value.proto(of: $0.key) }
+        }
+    }
+}
+
+extension Command {
+    /// A step without writes.
+    package static func step(_ step: TimerStep, under activation: UInt64) -> [UInt8] {
+        var writeSet = PluginWriteSet()
+        writeSet.timer = step
+        return adding(
+            writeSet.encoded, to: evaluated(encode(kind: .txn, origin: .plugin, body: []), under: activation))
+    }
+}

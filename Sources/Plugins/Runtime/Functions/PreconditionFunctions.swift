@@ -1,0 +1,169 @@
+import MoonraftBase
+import MoonraftKVCodec
+import MoonraftStateMachine
+
+/// `req:require` and `op:require`. Reads the table of a precondition.
+enum PreconditionFunctions {
+    static let maxAlternatives = 16
+    private static let maxTextLength = 512
+
+    // The names of fields, for `plugin check`.
+    static let ownFields = ["text", "code", "any"]
+    static let rangeFields = ["key", "range_end", "prefix", "result"]
+    static let testFields = [
+        "exists", "value", "version", "create_revision", "mod_revision", "lease", "oldest", "max_keys", "min_keys",
+        "max_bytes", "max_deleted", "max_ttl",
+    ]
+    static let noText = "the requirement needs text, which the client gets"
+    static let notOneTest = "a condition has exactly one test, such as exists, value, mod_revision or max_keys"
+
+    static func require(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
+        let scope = context.scope
+        guard let pairs = call.any(1).pairs else { throw HostError("the requirement must be a table") }
+        switch scope.request.rpc {
+        case .memberAdd, .memberRemove, .memberPromote:
+            throw HostError("\(scope.request.rpc.name) cannot have requirements")
+        default: break
+        }
+        var precondition = HookPrecondition()
+        if function == .opRequire {
+            let index = try RequestFunctions.position(call, scope)
+            let op = scope.request.ops[index]
+            precondition.operation =
+                op.author == nil ? .own(path: op.path) : .added(index - scope.request.added.startIndex)
+        }
+        var own: [LuaValue.Pair] = []
+        var alternatives: [LuaValue]?
+        for pair in pairs {
+            switch pair.key.string {
+            case "text":
+                guard let text = pair.value.string else { throw HostError("text must be a string") }
+                precondition.text = scope.withoutValues(text).cut(to: maxTextLength)
+            case "code":
+                let code = RPCCode.ofAdmissionHooks.first { $0.luaName == pair.value.string }
+                guard let code else { throw HostError("\(pair.value.described) is not a code that a hook may use") }
+                precondition.code = code
+            case "any":
+                guard let items = pair.value.items else { throw HostError("any must be an array of conditions") }
+                alternatives = items
+            default: own.append(pair)
+            }
+        }
+        guard !precondition.text.isEmpty else { throw HostError(noText) }
+        if let alternatives {
+            guard own.isEmpty else { throw HostError("\(own[0].key.described) must be inside any") }
+            guard (1...maxAlternatives).contains(alternatives.count) else {
+                throw HostError("any has from 1 to \(maxAlternatives) conditions")
+            }
+            for item in alternatives {
+                guard let pairs = item.pairs else { throw HostError("any must be an array of conditions") }
+                precondition.alternatives.append(try condition(pairs))
+            }
+        } else {
+            precondition.alternatives = [try condition(own)]
+        }
+        call.charge(50 * precondition.alternatives.count)
+        // A hook often sets the same precondition for several operations.
+        if scope.notes.preconditions.contains(precondition) { return }
+        guard scope.earlierPreconditions + scope.notes.preconditions.count < Precondition.maxCount else {
+            throw HostError("a request has at most \(Precondition.maxCount) requirements")
+        }
+        let bytes = scope.notes.preconditions.reduce(scope.earlierPreconditionBytes + precondition.bytes) {
+            $0 + $1.bytes
+        }
+        guard bytes <= Precondition.maxBytes else {
+            throw HostError("the requirements of a request have at most \(Precondition.maxBytes >> 10) KiB")
+        }
+        scope.notes.preconditions.append(precondition)
+    }
+
+    // MARK: - Conditions
+
+    private enum Test {
+        case exists(Bool)
+        case compare(target: Int32, field: UInt32, LuaValue)
+        case limit(Condition.Kind, Int64)
+        case oldest([UInt8])
+    }
+
+    private static func condition(_ pairs: [LuaValue.Pair]) throws(HostError) -> Condition {
+        var key: [UInt8]?
+        var end: [UInt8] = []
+        var result = CompareResult.equal
+        var hasResult = false
+        var tests: [Test] = []
+        for pair in pairs {
+            let name = pair.key.described
+            func bytes() throws(HostError) -> [UInt8] {
+                guard let bytes = pair.value.bytes else { throw HostError("\(name) must be a string") }
+                return bytes
+            }
+            func limit(_ kind: Condition.Kind) throws(HostError) -> Test {
+                guard let limit = pair.value.integer, limit >= 0 else {
+                    throw HostError("\(name) must be an integer from 0")
+                }
+                return .limit(kind, limit)
+            }
+            switch name {
+            case "key": key = try bytes()
+            case "range_end": end = try bytes()
+            case "prefix":
+                let prefix = try bytes()
+                key = prefix.isEmpty ? [0] : prefix
+                end = KeyRange.prefixEnd(prefix)
+            case "result":
+                guard let found = pair.value.string.flatMap({ results[$0] }) else {
+                    throw HostError("result must be \"=\", \"!=\", \">\" or \"<\"")
+                }
+                result = found
+                hasResult = true
+            case "exists":
+                guard let exists = pair.value.boolean else { throw HostError("exists must be true or false") }
+                tests.append(.exists(exists))
+            case "value": tests.append(.compare(target: CompareTarget.value, field: 7, .string(try bytes())))
+            case "version": tests.append(.compare(target: CompareTarget.version, field: 4, pair.value))
+            case "create_revision": tests.append(.compare(target: CompareTarget.create, field: 5, pair.value))
+            case "mod_revision": tests.append(.compare(target: CompareTarget.mod, field: 6, pair.value))
+            case "lease": tests.append(.compare(target: CompareTarget.lease, field: 8, pair.value))
+            case "oldest": tests.append(.oldest(try bytes()))
+            case "max_keys": tests.append(try limit(.keysAtMost))
+            case "min_keys": tests.append(try limit(.keysAtLeast))
+            case "max_bytes": tests.append(try limit(.bytesAtMost))
+            case "max_deleted": tests.append(try limit(.deletesAtMost))
+            case "max_ttl": tests.append(try limit(.leaseAtMost))
+            default: throw HostError("unknown field \(name) in a condition")
+            }
+        }
+        guard let test = tests.first, tests.count == 1 else {
+            throw HostError(notOneTest)
+        }
+        if case .limit(.deletesAtMost, let limit) = test, key == nil {
+            return Condition(.deletesAtMost, key: [0], rangeEnd: [0], limit: limit)
+        }
+        guard let key, !key.isEmpty else { throw HostError("a condition needs key or prefix") }
+        if case .compare = test {} else if hasResult { throw HostError("result belongs to a comparison") }
+        switch test {
+        case .exists(let exists): return Condition(exists ? .present : .absent, key: key, rangeEnd: end)
+        case .limit(let kind, let limit): return Condition(kind, key: key, rangeEnd: end, limit: limit)
+        case .oldest(let holder): return Condition(.oldest, key: key, rangeEnd: end, operand: holder)
+        case .compare(let target, let field, let operand):
+            var compare = ByteWriter(capacity: 32 + key.count)
+            compare.int64(1, Int64(result))
+            compare.int64(2, Int64(target))
+            compare.data(3, key)
+            if target == CompareTarget.value {
+                compare.message(field, operand.bytes ?? [])
+            } else if let number = operand.integer {
+                compare.int64(field, number)
+            } else {
+                throw HostError("a revision, version or lease must be an integer")
+            }
+            compare.data(64, end)
+            return Condition(comparison: compare.bytes)
+        }
+    }
+
+    private static let results = [
+        "=": CompareResult.equal, "!=": CompareResult.notEqual, ">": CompareResult.greater, "<": CompareResult.less,
+    ]
+}
