@@ -28,8 +28,6 @@ final class LargeRevisionSender {
     private static let maxPartBytes = 256 << 10
     /// A step may wait for its events, and for their previous values.
     private static let maxWaitsPerStep = 2
-    /// Large revisions mostly consist of tombstones, which share their pages. Requesting each would take longer than sending it.
-    private static let recordsPerRequest = 16
     /// No gRPC client takes a longer message.
     private static let maxMessageBytes = Int(Int32.max)
 
@@ -105,26 +103,28 @@ final class LargeRevisionSender {
         let events = response.events
         let variant = events.watcher.variant
         let reader = context.reader
-        let last = min(response.unread.upperBound, response.unread.lowerBound + Int64(RecordLoader.maxKeys))
-        let positions = stride(from: response.unread.lowerBound, through: last, by: Self.recordsPerRequest)
-        if waits(waitsLeft, for: positions.map { Revision(main: events.source.revision, sub: $0) }) { return nil }
+        let first = Revision(main: events.source.revision, sub: response.unread.lowerBound)
+        // A scan of many records reads ahead, and would wait for those pages. Watchers of single keys need not pay for that.
+        let requestEvents = { [isSingle = response.unread.count == 1] in
+            isSingle ? reader.prefetch([first], waits: false) : reader.prefetch(from: first, waits: false)
+        }
+        if waits(waitsLeft, until: requestEvents) { return nil }
         let limit = BatchLimit(
-            maxEvents: reader.isCold ? RecordLoader.maxKeys : Self.maxEventsPerPart, maxBytes: Self.maxPartBytes,
+            maxEvents: Self.maxEventsPerPart, maxBytes: Self.maxPartBytes,
             countsPreviousValues: variant.withPrevious)
         let (batch, rest) = try events.source.events(at: response.unread, limit: limit, reader: reader) {
             KeyRange.contains($0, from: events.range.key, rangeEnd: events.range.rangeEnd)
         }
         guard let batch else { return (nil, rest) }
-        if waits(waitsLeft, for: batch.events.compactMap(\.previous)) { return nil }
+        let requestPrevious = { reader.prefetch(batch.events.compactMap(\.previous), waits: false) }
+        if waits(waitsLeft, until: requestPrevious) { return nil }
         let part = try EventEncodings.encode(variant, batch, Array(batch.events.indices), context, from: events.source)
         return (part, rest)
     }
 
     /// Requests records. If some are on the disk, it returns true and repeats the step later.
-    private func waits(_ waitsLeft: Int, for records: @autoclosure () -> [Revision]) -> Bool {
-        guard context.reader.isCold, waitsLeft > 0 else { return false }
-        let request = { [loader = context.loader, records = records()] in loader.request(records) }
-        if request() { return false }
+    private func waits(_ waitsLeft: Int, until request: @escaping () -> Bool) -> Bool {
+        guard context.reader.isCold, waitsLeft > 0, !request() else { return false }
         isStepScheduled = true
         context.loader.wait(until: request) { [weak self] in self?.step(waitsLeft: waitsLeft - 1) }
         return true
