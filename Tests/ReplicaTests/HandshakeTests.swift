@@ -171,7 +171,7 @@ extension [HandshakeEffect] {
         #expect(try cluster.replica(1).peerInfo.incarnations == old.incarnations)
     }
 
-    /// A member that never ran has neither lineage. But each of the two others knows a different data directory for
+    /// A member that never ran belongs to neither lineage. But each of the two others knows a different data directory for
     /// the third member.
     @Test func membersThatKnowDifferentDirectoriesOfAThirdRejectEachOther() throws {
         let meeting = try Meeting(wait: .milliseconds(1))

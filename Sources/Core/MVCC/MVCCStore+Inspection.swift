@@ -1,4 +1,4 @@
-// Queries of operators that the index answers alone, without reading a record. Any thread.
+// Operators' queries that the index answers alone, without reading a record. Any thread.
 
 import MoonraftKVCodec
 

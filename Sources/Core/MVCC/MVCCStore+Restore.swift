@@ -42,7 +42,7 @@ package struct StoreContents: @unchecked Sendable {
         }
     }
 
-    /// Whether the reader has the newest records of some keys from all over the index. Another history would not.
+    /// Whether the reader has the newest records of some keys from all over the index. Another lineage would not.
     package func isSampleIn(_ reader: RecordReader, count: Int) -> Bool {
         reader.begin()
         defer { reader.end() }

@@ -23,7 +23,7 @@ package struct ApplyResult: Sendable {
         get { details?.effect ?? ApplyEffect.none }
         set { details = Details(unmet: unmet, body: body, effect: newValue, scriptEffects: scriptEffects) }
     }
-    /// What the write set of plugins has caused besides its writes.
+    /// The effects of the plugins' write set, apart from its writes.
     package var scriptEffects: [ScriptEffect] {
         get { details?.scriptEffects ?? [] }
         set { details = Details(unmet: unmet, body: body, effect: effect, scriptEffects: newValue) }

@@ -74,7 +74,7 @@ final class PeerQueues: Sendable {
         state.withLockedValue { $0.queues[id]?.takeWaiting() ?? [] }
     }
 
-    /// Releases the capacity of messages that have been encoded.
+    /// Releases the capacity that messages held until they were encoded.
     func encoded(_ id: MemberID, messages: Int, bytes: Int) {
         state.withLockedValue { state in
             state.queues[id]?.messages -= messages

@@ -57,7 +57,7 @@ struct DivergedPeers {
     /// In the order in which they were first met, so the message for the operator does not change.
     private(set) var all: [DivergedPeer] = []
     private(set) var concession = Precedence.Concession.none
-    /// The diverged peer because of which this member serves nobody. Nil for a relayed concession.
+    /// The diverged peer that keeps this member from serving. Nil for a relayed concession.
     private(set) var winner: DivergedPeer?
 
     /// Each proposal asks. It is stored, because computing it would copy all of `Participation` out of the replica.

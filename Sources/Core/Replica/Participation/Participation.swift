@@ -53,7 +53,7 @@ struct Participation {
     /// Whether the messages of a peer must be dropped.
     func ignores(_ peer: MemberID) -> Bool { divergedPeers.hasOtherEntries(peer) }
 
-    /// The level that a member with another lineage permits; nil if this member is no such peer. It is never admitted, and
+    /// The level that a diverged peer permits; nil if `peer` has not diverged. Such a peer is never admitted, and
     /// must not keep the cluster from the level that has the alarm about it.
     func permittedFeatureLevel(ofDivergedPeer peer: MemberID) -> FeatureLevel? {
         divergedPeers.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel

@@ -4,8 +4,8 @@
 // An entry has its preconditions between the caller and the body (Command.swift), as a message:
 //
 //   Preconditions  1 preconditions*
-//   Precondition  1 is_advisory, 2 alternatives*, of which one must hold, 3 path, 4 added_write (from 1)
-//   Condition     1 kind, 2 key, 3 range_end, 4 limit, 5 operand
+//   Precondition   1 is_advisory, 2 alternatives*, of which one must hold, 3 path, 4 added_write (from 1)
+//   Condition      1 kind, 2 key, 3 range_end, 4 limit, 5 operand
 //
 // The messages for clients are not in the log. The result says which preconditions failed, and the member that proposed
 // the command has the message for its client.

@@ -4,7 +4,7 @@
 import CMoonraftLMDB
 import MoonraftKVCodec
 
-/// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most queries
+/// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most checks
 /// repeat: all records share the upper branches, and a write and its watchers need the same previous value.
 final class ResidentPages {
     private static let capacity = 8_192

@@ -11,7 +11,7 @@ extension Simulation {
             "member \(member.id) gives up its data, although its side has a leader")
     }
 
-    /// A member takes no other lineage for its own when that says that it was removed.
+    /// A member does not mistake another lineage for its own when that lineage reports its removal.
     func checkRemoval(of member: SimulatedMember, _ process: MemberProcess) {
         checker.require(
             process.removalReporter.map(past(of: process).diverges) != true,

@@ -12,7 +12,7 @@ extension [AdmissionCheck] {
     fileprivate static let oversized: Self = [.decodingCost, .size, .plugins, .call, .user]
     /// A unary request after its service has decoded it, or one that the service has made from it.
     static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
-    /// A message of a stream, or a request for a ``OriginalClient``.
+    /// A message of a stream, or a request for an ``OriginalClient``.
     static let message: Self = [.plugins, .user] + AdmissionCheck.hooks + [.permissions]
 }
 

@@ -166,7 +166,7 @@ final class DryRunCall {
 
 extension Request {
     /// Whether permissions and plugins would let the caller read these keys with their values. The plugins neither count
-    /// nor log the query.
+    /// nor log this check.
     func mayReadValues(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
         guard user?.mayRead(key, rangeEnd) ?? true else { return false }
         guard let gate = path.gate, gate.selects(.range) else { return true }

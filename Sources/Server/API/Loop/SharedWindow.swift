@@ -43,7 +43,7 @@ struct WindowController {
 ///
 /// Unchecked: guarded by `lock`.
 final class SharedWindow: @unchecked Sendable {
-    /// The capacity of one entry. Release it exactly once.
+    /// The capacity that one entry holds. Release it exactly once.
     struct Slot: Sendable {
         fileprivate var permit: FairSemaphore.Permit
         fileprivate let cost: Int
@@ -60,14 +60,14 @@ final class SharedWindow: @unchecked Sendable {
     private let onLateWrite: @Sendable () -> Void
     private let capacity: FairSemaphore
     private var controller: WindowController
-    /// The last entry with reserved capacity that was very late.
+    /// The last entry that was very late although it was within its flow's reserved capacity.
     private var lastLate: (flow: Flow, at: NIODeadline)?
     private var pauseEnd = NIODeadline.distantPast
 
     /// - Parameters:
     ///   - isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that must close
     ///     the window too.
-    ///   - onLateWrite: called for each entry with reserved capacity that was late.
+    ///   - onLateWrite: called for each late entry that was within its flow's reserved capacity.
     init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool, onLateWrite: @escaping @Sendable () -> Void = {})
     {
         self.isBacklogged = isBacklogged

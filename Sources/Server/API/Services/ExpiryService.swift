@@ -1,4 +1,4 @@
-// Takes the expired leases whose keys have subscribers through those scripts (StateMachine/WriteSets/ScriptedExpiry.swift).
+// Runs the scripts that subscribe to the keys of expired leases (StateMachine/WriteSets/ScriptedExpiry.swift).
 // The replica revokes each of them at its deadline anyway, so nothing here needs to survive a failure.
 
 import DequeModule

@@ -1,5 +1,5 @@
 // The life of a write, from its admission to its response. Every write of the API takes this path: those of clients, of locks and
-// elections, of scripts, and of the member itself. Request+Writes.swift has the ways in.
+// elections, and of scripts. So do some commands of the member itself. Request+Writes.swift has the ways in.
 //
 //     stage      what it does                                       waits for
 //     validate   checks the size                                    nothing
@@ -9,6 +9,7 @@
 //                space     (StorageQuota)                           a compaction, or the results of earlier writes
 //                records   (RecordLoader)                           the disk
 //                a slot    (ProposalWindow)                         its client's turn in the log
+//                index     (IndexShares)                            nothing; without a share it returns to `space`
 //     propose    gives the entry to the replica                     a replica or a leader whose queues are full
 //     complete   releases the reservations, responds, and informs the audit
 //
