@@ -42,7 +42,7 @@ extension Admission {
     }
 
     private func checkCall(_ message: UnsafeRawBufferPointer) -> Decision {
-        guard let status = path.rejection(call) ?? path.sizeError(call, message) else { return .allow }
+        guard let status = path.rejection(call) ?? path.operationCountError(call, message) else { return .allow }
         return denyBeforeUserCheck(status)
     }
 

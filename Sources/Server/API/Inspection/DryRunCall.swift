@@ -31,7 +31,7 @@ final class DryRunCall {
     static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (method, write) = try Self.write(in: message)
         // As for a real write, the size is checked before anything decodes the operations.
-        if method == .txn, let error = request.context.sizeError(ofTxn: write) { throw error }
+        if method == .txn, let error = request.context.operationCountError(ofTxn: write) { throw error }
         if let error = request.context.validationError(method, write) { throw error }
         request.admit(method, write, checks: [.current]) { request, write in
             var request = request

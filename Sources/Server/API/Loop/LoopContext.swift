@@ -185,7 +185,7 @@ final class LoopContext {
     }
 
     /// Rejects a transaction with too many operations before anything decodes it.
-    func sizeError(ofTxn txn: UnsafeRawBufferPointer) -> RPCStatus? {
+    func operationCountError(ofTxn txn: UnsafeRawBufferPointer) -> RPCStatus? {
         if RequestCheck.hasTooManyOperations(txn, maxOps: options.maxTxnOps) {
             return RPCStatus(ApplyError.tooManyOperations)
         }

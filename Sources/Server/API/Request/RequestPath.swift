@@ -94,8 +94,9 @@ final class RequestPath {
     }
 
     /// Rejects a long transaction with too many operations before anything decodes it.
-    func sizeError(_ call: ServerCall, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
-        message.count > DecodingCost.maxLowBytes && Method(call) == .txn ? context.sizeError(ofTxn: message) : nil
+    func operationCountError(_ call: ServerCall, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        message.count > DecodingCost.maxLowBytes && Method(call) == .txn
+            ? context.operationCountError(ofTxn: message) : nil
     }
 
     /// Checks role and metadata. Rejects calls that this member does not serve in its state, methods that a learner does not serve, calls that require a leader when none

@@ -13,7 +13,7 @@ extension LoopContext {
     /// have no such limit.
     func sizeError(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         guard isOversized(method, message) else { return nil }
-        if method == .txn, let error = sizeError(ofTxn: message) { return error }
+        if method == .txn, let error = operationCountError(ofTxn: message) { return error }
         if let error = validationError(method, message) { return error }
         return method == .txn && (try? TxnRequestView(message)).map(isReadOnly) == true ? nil : .requestTooLarge
     }

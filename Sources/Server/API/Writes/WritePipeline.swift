@@ -85,13 +85,22 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// The response of an applied write cannot wait. So a large one gets its memory now.
     private func reserveResponse() {
+        guard needsResponseMemory else { return reserveKeys() }
         let bytes = cost.limited.responseBytes
-        guard bytes >= ServerCall.smallResponseBytes, case .client = recipient else { return reserveKeys() }
+        // Writes that kept their earlier reservations could wait for each other.
+        request.call.reserveResponse(bytes: 0)
         guard request.call.hasCapacity(for: bytes) else {
             return request.call.waitForCapacity { [self] in resume(with: reserveResponse) }
         }
         request.call.reserveResponse(bytes: bytes)
         reserveKeys()
+    }
+
+    private var needsResponseMemory: Bool {
+        guard cost.limited.responseBytes >= ServerCall.smallResponseBytes, case .client = recipient else {
+            return false
+        }
+        return !request.call.hasReservedResponse(bytes: cost.limited.responseBytes)
     }
 
     /// Yields to a script that has lost twice against plain writes. A write with tracked reads has had its turn in admission.
@@ -161,7 +170,9 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     private func resume(with nextStage: () -> Void) {
         if isAbandoned { return fail(request.call.status) }
         if let rejection = estimate() { return fail(rejection) }
-        nextStage()
+        guard needsResponseMemory else { return nextStage() }
+        release()
+        reserveResponse()
     }
 
     /// A client that has cancelled may have written a newer value by now. A lock or a campaign must still remove its key.

@@ -13,6 +13,13 @@ struct MemoryShare {
     /// More free memory than this allows no longer queues, because they would only add latency.
     private static let maxUsefulBytes = 512 << 20
 
+    /// Divisors of the free memory. Requests get little, because the log cannot take more of them at a time.
+    private static let callDivisor = 2
+    private static let bodyDivisor = 8
+    /// Multiples of it. Subscriptions get much, because they cannot wait.
+    private static let watcherMultiple = 8
+    private static let streamMultiple = 16
+
     var limit: Int
     /// The open connections of all clients.
     var connections = 1
@@ -27,6 +34,8 @@ struct MemoryShare {
     /// Back-pressure takes a round trip. The last quarter of the pool is for what arrives meanwhile.
     private var headroom: Int { limit / 4 }
 
+    private var maxSubscriptions: Int { limit / 3 * 2 }
+
     /// It is negative while the headroom is in use.
     var free: Int { min(limit - headroom - pool.total, Self.maxUsefulBytes) }
 
@@ -35,12 +44,13 @@ struct MemoryShare {
 
     /// Whether the connection may go on sending requests without reservations.
     var allowsCalls: Bool {
-        connection.calls <= Self.reservedBytesPerConnection || client.calls + connection.calls <= free / 2
+        connection.calls <= Self.reservedBytesPerConnection
+            || client.calls + connection.calls <= free / Self.callDivisor
     }
 
     /// Whether the connection may reserve memory for another message, of any size.
     var allowsBody: Bool {
-        Double(client.bodies + connection.bodies) <= Double(free / 8) * weight
+        Double(client.bodies + connection.bodies) <= Double(free / Self.bodyDivisor) * weight
             || (client.bodies < Self.reservedBytesPerClient && pool.bodies < limit / 2)
     }
 
@@ -57,7 +67,8 @@ struct MemoryShare {
     ///
     /// - Parameter isStream: streams have the higher threshold, so that a client with too many watchers can renew its leases.
     func allowsSubscription(isStream: Bool) -> Bool {
-        client.subscriptions / (isStream ? 16 : 8) <= limit / 3 * 2 - pool.subscriptions
+        client.subscriptions / (isStream ? Self.streamMultiple : Self.watcherMultiple) <= maxSubscriptions
+            - pool.subscriptions
             || (client.subscriptions < Self.reservedBytesPerClient && pool.subscriptions < limit - headroom)
     }
 

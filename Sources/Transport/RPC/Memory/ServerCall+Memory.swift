@@ -45,7 +45,9 @@ extension ServerCall {
         identifyIfNeeded()
         let demand: MemoryAccount.Demand = isLarge ? .largeBody : .smallBody
         if !account.isWaiting(for: demand), account.hasCapacity(for: demand) { return reserveBody(bytes) }
-        if let error = entry.flatMap({ loop.configuration.sizeError?($0.method, bytes - 5) }) { return finish(error) }
+        if let error = entry.flatMap({ loop.configuration.sizeError?($0.method, bytes - CallInput.prefixBytes) }) {
+            return finish(error)
+        }
         wait(for: demand) { [self] in reserveBody(bytes) }
     }
 
@@ -58,9 +60,8 @@ extension ServerCall {
             return min(limit, input.bytes.count + min(limit, stream.missingBytes ?? limit))
         }
         // Some clients do not end a request while its window is closed, so one that fits exactly needs more too.
-        guard let length = input.announcedLength, 5 + length >= min(window, RPCServerConfiguration.largeMessageBytes)
-        else { return nil }
-        return 5 + length
+        guard let bytes = input.announcedLength.map({ CallInput.prefixBytes + $0 }) else { return nil }
+        return bytes >= min(window, RPCServerConfiguration.largeMessageBytes) ? bytes : nil
     }
 
     private func reserveBody(_ bytes: Int) {
@@ -107,9 +108,12 @@ extension ServerCall {
         if isOpen { memory.set(.responses, to: output.count + bytes) }
     }
 
+    /// A reservation is an estimate, so it covers a response of up to twice its size.
+    package func hasReservedResponse(bytes: Int) -> Bool { bytes <= 2 * memory.held.responses }
+
     /// Whether a response that has neither waited nor been reserved must be dropped.
     func mustDropResponse(bytes: Int) -> Bool {
-        guard let account = memory.account, bytes > 2 * memory.held.responses else { return false }
+        guard let account = memory.account, !hasReservedResponse(bytes: bytes) else { return false }
         let unread = account.usage.responses
         return unread > loop.configuration.maxBufferedBytesPerConnection
             || (unread > loop.configuration.writeBufferHighWaterBytes && account.share.isExceeded(by: .responses))

@@ -1,5 +1,7 @@
 /// The request bytes of a call that no handler has taken.
 struct CallInput {
+    /// Each gRPC message follows a flag and its length.
+    static let prefixBytes = 5
     /// A larger buffer is freed when it becomes empty.
     private static let keptCapacity = 8192
 
@@ -13,7 +15,9 @@ struct CallInput {
     var isScheduled = false
 
     /// The length of the first message; nil before its prefix is complete.
-    var announcedLength: Int? { bytes.count < 5 ? nil : bytes[1..<5].reduce(0) { $0 << 8 | Int($1) } }
+    var announcedLength: Int? {
+        bytes.count < Self.prefixBytes ? nil : bytes[1..<Self.prefixBytes].reduce(0) { $0 << 8 | Int($1) }
+    }
 
     mutating func removeAll() {
         if bytes.capacity > Self.keptCapacity { bytes = [] } else { bytes.removeAll(keepingCapacity: true) }
