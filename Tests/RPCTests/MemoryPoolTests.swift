@@ -153,7 +153,24 @@ import Testing
         #expect(hasResumed)
     }
 
+    @Test func manyShortMessagesThatAreNotReadStopTheirStreamsWithinThePool() throws {
+        let server = try connect(window: 0)
+        for stream in [1, 3, 5] as [UInt32] { try server.request(stream, EmbeddedServer.stream) }
+        for call in server.service.calls { while call.isWritable { call.send(zeros(1000)) } }
+        #expect(server.usage.responses < pool.limit / 4)
+    }
+
     // MARK: Eviction
+
+    @Test func aClientThatWaitsForItsOwnResponsesEvictsNoOther() throws {
+        let paused = try connect(window: 0)
+        try paused.call(1).respond(zeros(1000))
+        let slow = try connect(window: 0)
+        try slow.call(1).respond(zeros(500_000))
+        try slow.call(3).waitForCapacity {}
+        for server in [slow, paused] { try server.http2().sweep(now: .now() + .seconds(100)) }
+        #expect(try paused.lines() == ["1: head"] && slow.lines() == ["1: head", "1: reset 2"])
+    }
 
     enum Stall: CaseIterable { case connection, stream, upload }
 

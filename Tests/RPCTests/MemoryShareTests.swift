@@ -37,7 +37,10 @@ extension MemoryShare {
     }
 
     @Test func aStalledUploadLeavesMemoryForItsSiblings() {
-        #expect(MemoryShare.empty.filled(with: .bodies, while: \.allowsBody).ofSibling.allowsBody)
+        var share = MemoryShare.empty.filled(with: .bodies) { $0.allowsBody(isLong: true) }
+        #expect(share.ofSibling.allowsBody(isLong: true))
+        for _ in 0..<1000 { share = share.ofSibling.filled(with: .bodies) { $0.allowsBody(isLong: true) } }
+        #expect(!share.ofSibling.allowsBody(isLong: true) && share.ofSibling.allowsBody(isLong: false))
     }
 
     @Test func manyConnectionsOfOneClientLeaveHalfOfThePool() {
@@ -52,7 +55,7 @@ extension MemoryShare {
         for _ in 0..<2000 {
             share = share.ofOtherClient.filled(with: kind) {
                 switch kind {
-                case .bodies: $0.allowsBody
+                case .bodies: $0.allowsBody(isLong: true)
                 case .responses: $0.allowsResponse(isBehind: false)
                 default: $0.allowsSubscription(isStream: true)
                 }
@@ -63,7 +66,9 @@ extension MemoryShare {
 
     @Test func requestsThatFillThePoolCanStillCompleteAndCostNobodyAWatcher() {
         let full = MemoryShare.empty.filled(with: .calls) { !$0.isExceeded(by: .calls) }
-        #expect(full.allowsBody && full.allowsResponse(isBehind: false) && full.allowsSubscription(isStream: false))
+        #expect(
+            full.allowsBody(isLong: true) && full.allowsResponse(isBehind: false)
+                && full.allowsSubscription(isStream: false))
         #expect(full.ofOtherClient.allowsCalls && !full.ofOtherClient.isExceeded(by: .calls))
     }
 

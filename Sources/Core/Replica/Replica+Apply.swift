@@ -11,7 +11,7 @@ extension Replica {
         let time = leases.time(at: now)
         let revokedBefore = statistics.leasesRevoked
         let termBefore = machine.appliedTerm
-        let wasPending = machine.lineage.isPending
+        let wasPending = machine.isLineagePending
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
         effects.responses.reserveCapacity(effects.responses.count + entries.count)
         machine.heldResponseBytes = 0
@@ -30,7 +30,7 @@ extension Replica {
         guard count > 0 else { return }
         let last = entries[count - 1]
         raft.applied(to: last.index)
-        if machine.appliedTerm != termBefore || machine.lineage.isPending != wasPending { announceLineage() }
+        if machine.appliedTerm != termBefore || machine.isLineagePending != wasPending { announceLineage() }
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
         // for followers and for the archive of backups.

@@ -187,11 +187,11 @@ extension Replica {
 
     /// Runs at each tick of a leader.
     func recordLineage(_ now: Instant) {
-        guard machine.lineage.isPending || participation.hasDivergedPeers, mayUse(.version06),
+        guard machine.isLineagePending || participation.hasDivergedPeers, mayUse(.version06),
             let lineage = lineageSummary,
             let lastCheck = leaderState.beginLineageCheck(interval: configuration.electionTimeout, now: now)
         else { return }
-        if machine.lineage.isPending {
+        if machine.isLineagePending {
             let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
             proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
@@ -207,6 +207,6 @@ extension Replica {
 
     /// Whether the first leader is about to assign the id of this lineage.
     package var awaitsLineageID: Bool {
-        machine.lineage.isPending && max(machine.featureLevel, commonFeatureLevel) >= .version06
+        machine.isLineagePending && max(machine.featureLevel, commonFeatureLevel) >= .version06
     }
 }

@@ -49,6 +49,8 @@ package final class StateMachine {
 
     /// The lineage that this state belongs to.
     package var lineage = Lineage()
+    /// Each turn asks this. Through `lineage`, another module would copy the whole value.
+    package var isLineagePending: Bool { lineage.isPending }
     package internal(set) var termStarts = TermStarts()
     package internal(set) var times = RevisionTimes()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot

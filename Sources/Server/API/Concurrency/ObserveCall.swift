@@ -158,7 +158,8 @@ final class ObserveCall: CallHandler, RangeSubscriber {
     }
 
     private func report(_ record: [UInt8], modRevision: Int64, revision: Int64) {
-        guard call.isWritable else {
+        guard call.isWritable, call.hasCapacity(for: record.count) else {
+            if call.isWritable { call.waitForCapacity { [self] in writable(call) } }
             hasMissed = true
             sentRevision = 0
             return
@@ -173,7 +174,7 @@ final class ObserveCall: CallHandler, RangeSubscriber {
     // MARK: Call lifecycle
 
     func writable(_ call: ServerCall) {
-        guard hasMissed else { return }
+        guard hasMissed, !isClosed else { return }
         hasMissed = false
         read()
     }

@@ -23,6 +23,8 @@ final class KVService {
     private static let maxChunksOnLoop = 4
     /// A read-only transaction moves there if it would take more than about 2 ms.
     private static let maxStepsOnLoop = 100_000
+    /// While memory is short, a range of this many keys is read to see whether its response needs to wait.
+    private static let maxTrialKeys = 64
 
     init(_ path: RequestPath, _ longReads: LongReads) {
         context = path.context
@@ -185,9 +187,13 @@ final class KVService {
     /// Whether the client has read enough for any response, or this one is short enough.
     private func hasCapacity(for request: RangeRequestView, _ call: ServerCall) -> Bool {
         if call.hasCapacity || request.countOnly { return true }
-        guard request.rangeEnd.isEmpty else { return false }
+        let store = context.node.store
+        guard
+            request.rangeEnd.isEmpty || (1...Int64(Self.maxTrialKeys)).contains(request.limit)
+                || store.total(key: request.key, rangeEnd: request.rangeEnd).keys <= Self.maxTrialKeys
+        else { return false }
         var body = ByteWriter(capacity: 256)
-        let result = try? context.node.store.range(RangeQuery(request), reader: context.reader, into: &body)
-        return result == nil || call.hasCapacity(for: ResponseHeader.maxSize + body.count + 16)
+        let result = try? store.range(RangeQuery(request), maxChunks: 1, reader: context.reader, into: &body)
+        return result != nil && call.hasCapacity(for: ResponseHeader.maxSize + body.count + 16)
     }
 }

@@ -18,6 +18,8 @@ package final class Client: @unchecked Sendable {
     var weight = 1.0
     /// What its connections hold of the ``MemoryPool``.
     var memory = MemoryUsage() { didSet { owner.assertCurrent() } }
+    /// Set while one of its connections gets no memory because its others hold too much.
+    var starvation = Starvation()
     private let owner = ThreadOwner()
 
     init(name: String, user: String? = nil) {

@@ -99,9 +99,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         switch (phase, unwrapInboundIn(data)) {
         case (.head, .head(let head)):
             input.headComplete()
-            if let length = head.headers.first(name: "content-length").flatMap(Int.init),
-                length > loop.configuration.maxHTTPBodyBytes
-            {
+            let length = head.headers.first(name: "content-length").flatMap(Int.init) ?? 0
+            if length > loop.configuration.maxHTTPBodyBytes {
                 reject(head, .payloadTooLarge)
                 return
             }
@@ -112,6 +111,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
             if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
                 input.write(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"))
             }
+            if length > RPCServerConfiguration.largeMessageBytes { reserveBody(of: head) }
         case (.body(let head, _), .body(let bytes)):
             if body.count + bytes.readableBytes > loop.configuration.maxHTTPBodyBytes {
                 reject(head, .payloadTooLarge)
@@ -122,7 +122,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
             }
             body.append(contentsOf: bytes.readableBytesView)
             memory.setIncomplete(body.count)
-            // The first bytes of a body always fit: a connection has one request at a time.
+            // A chunked body has no length. Its first bytes always fit, because a connection has one request at a time.
             if body.count > RPCServerConfiguration.largeMessageBytes { reserveBody(of: head) }
         case (.body(let head, _), .end):
             respond(head)
@@ -168,9 +168,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private func reserveBody(of head: HTTPRequestHead) {
         guard !memory.hasBody, memoryWaiter == nil, unauthenticatedCall?.proveIdentity() ?? true else { return }
         let bytes = head.headers.first(name: "content-length").flatMap(Int.init) ?? loop.configuration.maxHTTPBodyBytes
-        if share.memory.hasCapacity(for: .largeBody) { return memory.reserveBody(bytes) }
+        let demand = MemoryAccount.Demand(bodyBytes: bytes)
+        if share.memory.hasCapacity(for: demand) { return memory.reserveBody(bytes) }
         input.isPaused = true
-        memoryWaiter = share.memory.wait(for: .largeBody) { [self] in
+        memoryWaiter = share.memory.wait(for: demand) { [self] in
             memoryWaiter = nil
             memory.reserveBody(bytes)
             lastReadAt = loop.now
@@ -295,8 +296,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     // MARK: Time and end
 
     /// Since when the client has read nothing of its response, or sent nothing of its body.
-    private var stalledSince: NIODeadline? {
-        if case .body = phase, !input.isPaused { lastReadAt } else { unwritableSince }
+    private func stalledSince(_ context: ChannelHandlerContext, now: NIODeadline) -> NIODeadline? {
+        if case .body = phase, !input.isPaused { return lastReadAt }
+        let unsent = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+        return unsent > 0 ? context.channel.outputStalled(since: unwritableSince ?? lastReadAt, now: now) : nil
     }
 
     func sweep(now: NIODeadline) {
@@ -305,11 +308,11 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         if let unwritableSince, unwritableSince + limits.stalledConnectionTimeout <= now {
             return context.close(promise: nil)
         }
-        if let stalledSince, share.memory.mustEvict(stalledSince: stalledSince, now: now) {
+        if share.memory.mustEvict(now: now, stalledSince: { stalledSince(context, now: now) }) {
             loop.refused(.stalled, peer)
             return context.close(promise: nil)
         }
-        if stalledSince == nil { share.memory.reportStarvation(now: now) }
+        if unwritableSince == nil { share.memory.reportStarvation(now: now) }
         let isLate: Bool
         switch phase {
         case .head(let since):

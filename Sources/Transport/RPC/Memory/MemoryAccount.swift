@@ -1,5 +1,6 @@
 import DequeModule
 import NIOCore
+import Synchronization
 
 /// What one connection holds of the ``MemoryPool``, and what it waits for. It outlives the connection while a queue holds one
 /// of its calls, so a client gains nothing if it cancels them.
@@ -14,8 +15,23 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
         case response
         /// The next message of a stream whose client is behind.
         case furtherMessage
-        case smallBody
-        case largeBody
+        /// The message of a request, by its size. Shorter ones can pass longer ones.
+        case smallBody, mediumBody, largeBody
+
+        private static let maxMediumBytes = 256 << 10
+
+        init(bodyBytes: Int) {
+            self =
+                bodyBytes <= RPCServerConfiguration.largeMessageBytes
+                ? .smallBody : bodyBytes <= Self.maxMediumBytes ? .mediumBody : .largeBody
+        }
+
+        var kind: MemoryKind {
+            switch self {
+            case .message, .response, .furtherMessage: .responses
+            case .smallBody, .mediumBody, .largeBody: .bodies
+            }
+        }
     }
 
     /// A place in a queue. A call has at most one, which bounds the queues.
@@ -77,8 +93,10 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
     func release(_ held: MemoryUsage) {
         if loop.eventLoop.inEventLoop {
             subtract(held)
+            // A loop without connections has no sweep that would report this.
+            if loop.statistics.connectionsOpen == 0 { loop.memory.report() }
         } else if !loop.hasClosed {
-            loop.eventLoop.execute { [self] in subtract(held) }
+            loop.eventLoop.execute { [self] in release(held) }
         }
     }
 
@@ -112,13 +130,15 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
             // The other half is for responses that have been begun.
             usage.responses <= loop.configuration.maxBufferedBytesPerConnection / 2
                 && share.allowsResponse(isBehind: false)
-        case .smallBody, .largeBody: share.allowsBody
+        case .smallBody, .mediumBody, .largeBody: share.allowsBody(isLong: demand == .largeBody)
         }
     }
 
     // MARK: Waits
 
     var hasWaiters: Bool { queues.contains { $0.count > 0 } }
+
+    var isWaitingForBodies: Bool { Demand.allCases.contains { $0.kind == .bodies && isWaiting(for: $0) } }
 
     func isWaiting(for demand: Demand) -> Bool { !queues.isEmpty && queues[demand.rawValue].count > 0 }
 
@@ -151,7 +171,8 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
                 guard let resume = remove(waiter) else { continue }
                 loop.now = .now()
                 queues[demand.rawValue].movedAt = loop.now
-                let flow = Flow(client: client, requestClass: .normal, isLarge: demand == .largeBody)
+                let flow = Flow(
+                    client: client, requestClass: .normal, isLarge: [.mediumBody, .largeBody].contains(demand))
                 loop.noteDelay(of: flow, for: .memory, since: waiter.since)
                 resume()
                 return true
@@ -162,25 +183,43 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
 
     // MARK: Eviction
 
-    /// Tells the pool if a queue has not moved since the last sweep. Only a connection that works may call this.
-    func reportStarvation(now: NIODeadline) {
-        if queues.isEmpty { return }
-        let interval = loop.configuration.sweepInterval
-        let isStarved = Demand.allCases.contains { demand in
-            // A stream that is behind waits for its own client. So does a message behind others of its connection.
-            let waitsForItself =
-                switch demand {
-                case .message, .response: false
-                case .furtherMessage: true
-                case .smallBody, .largeBody: usage.bodies > 0
-                }
-            return !waitsForItself && isWaiting(for: demand) && queues[demand.rawValue].movedAt + interval <= now
-        }
-        if isStarved { loop.memory.pool.noteStarvation(until: now + interval + interval) }
+    /// Whether a queue for this kind has not moved since the last sweep. A stream that is behind waits only for its own client.
+    func isStarved(of kind: MemoryKind, now: NIODeadline) -> Bool {
+        hasWaiters
+            && Demand.allCases.contains { demand in
+                demand.kind == kind && demand != .furtherMessage && isWaiting(for: demand)
+                    && queues[demand.rawValue].movedAt + loop.configuration.sweepInterval <= now
+            }
     }
 
-    /// Whether something that has made no progress since that time must give its memory to others.
-    func mustEvict(stalledSince: NIODeadline, now: NIODeadline) -> Bool {
-        stalledSince + loop.configuration.evictionTimeout <= now && loop.memory.pool.hasStarvation(at: now)
+    /// Asks for evictions if this connection waits for others: those of its client, or else those of all clients.
+    func reportStarvation(now: NIODeadline) {
+        guard hasWaiters else { return }
+        let end = now + loop.configuration.sweepInterval * 2
+        for kind in MemoryKind.allCases
+        where usage[kind] <= MemoryShare.reservedBytesPerConnection && isStarved(of: kind, now: now) {
+            if client.memory[kind] >= MemoryShare.reservedBytesPerClient {
+                client.starvation.note(kind, until: end)
+            } else {
+                loop.memory.pool.starvation.withLock { $0.note(kind, until: end) }
+            }
+        }
+    }
+
+    /// Whether another connection waits for memory of this kind that this one holds.
+    func starvesOthers(of kind: MemoryKind, now: NIODeadline) -> Bool {
+        usage[kind] > 0
+            && (client.starvation.includes(kind, at: now)
+                || loop.memory.pool.starvation.withLock { $0.includes(kind, at: now) })
+    }
+
+    /// Whether the connection must be closed, so that others get its memory.
+    ///
+    /// - Parameter stalledSince: since when its client has read or sent nothing; nil if the server does not wait for that.
+    func mustEvict(now: NIODeadline, stalledSince: () -> NIODeadline?) -> Bool {
+        guard starvesOthers(of: .responses, now: now) || starvesOthers(of: .bodies, now: now),
+            let since = stalledSince()
+        else { return false }
+        return since + loop.configuration.evictionTimeout <= now
     }
 }

@@ -1,4 +1,3 @@
-import NIOCore
 import Synchronization
 
 /// The memory that a server has for its clients, on all event loops. Any thread may use it.
@@ -11,8 +10,8 @@ package final class MemoryPool: Sendable {
     private let bodies = Atomic(0)
     private let responses = Atomic(0)
     private let subscriptions = Atomic(0)
-    /// In nanoseconds of uptime.
-    private let starvationEnd = Atomic<UInt64>(0)
+    /// Set while even clients that hold little get no memory.
+    let starvation = Mutex(Starvation())
     /// The open connections of all event loops.
     let connections = Atomic(0)
     /// What unauthenticated connections hold together. It has a limit of its own (``ClientShare``).
@@ -41,9 +40,4 @@ package final class MemoryPool: Sendable {
         responses.add(change.responses, ordering: .relaxed)
         subscriptions.add(change.subscriptions, ordering: .relaxed)
     }
-
-    /// A connection that works gets no memory. Until `end`, all event loops take it back from those that make no progress.
-    func noteStarvation(until end: NIODeadline) { starvationEnd.max(end.uptimeNanoseconds, ordering: .relaxed) }
-
-    func hasStarvation(at now: NIODeadline) -> Bool { now.uptimeNanoseconds < starvationEnd.load(ordering: .relaxed) }
 }

@@ -48,9 +48,11 @@ struct MemoryShare {
             || client.calls + connection.calls <= free / Self.callDivisor
     }
 
-    /// Whether the connection may reserve memory for another message, of any size.
-    var allowsBody: Bool {
-        Double(client.bodies + connection.bodies) <= Double(free / Self.bodyDivisor) * weight
+    /// Whether the connection may reserve memory for another message. Its only one has a higher threshold, and a still higher
+    /// one if it is short. So it does not wait for the slow uploads of other connections.
+    func allowsBody(isLong: Bool) -> Bool {
+        let divisor = connection.bodies > 0 ? Self.bodyDivisor : isLong ? Self.bodyDivisor / 2 : Self.bodyDivisor / 4
+        return Double(client.bodies + connection.bodies) <= Double(free / divisor) * weight
             || (client.bodies < Self.reservedBytesPerClient && pool.bodies < limit / 2)
     }
 

@@ -43,7 +43,7 @@ extension ServerCall {
         else { return }
         isLarge = bytes > RPCServerConfiguration.largeMessageBytes
         identifyIfNeeded()
-        let demand: MemoryAccount.Demand = isLarge ? .largeBody : .smallBody
+        let demand = MemoryAccount.Demand(bodyBytes: bytes)
         if !account.isWaiting(for: demand), account.hasCapacity(for: demand) { return reserveBody(bytes) }
         if let error = entry.flatMap({ loop.configuration.sizeError?($0.method, bytes - CallInput.prefixBytes) }) {
             return finish(error)
@@ -117,6 +117,15 @@ extension ServerCall {
         let unread = account.usage.responses
         return unread > loop.configuration.maxBufferedBytesPerConnection
             || (unread > loop.configuration.writeBufferHighWaterBytes && account.share.isExceeded(by: .responses))
+    }
+
+    /// Whether a stream must report that it is not writable. So no handler can fill the pool with many short messages.
+    @inline(__always)
+    var isOutputFull: Bool {
+        if output.count > loop.configuration.writeBufferHighWaterBytes { return true }
+        guard output.count > Self.smallResponseBytes, let account = memory.account else { return false }
+        return account.usage.responses > MemoryShare.reservedBytesPerConnection
+            && !account.hasCapacity(for: .furtherMessage)
     }
 
     /// Charges the unsent bytes.

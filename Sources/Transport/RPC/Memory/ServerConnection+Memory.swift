@@ -1,6 +1,5 @@
 // Slows a client that sends too much, and takes memory back from one that makes no progress.
 
-import MoonraftBase
 import NIOCore
 
 extension ServerConnection {
@@ -27,21 +26,58 @@ extension ServerConnection {
     /// Runs in each sweep, so the settings change at most twice between two sweeps.
     func relaxBackPressure() {
         // Each request that still waits would send a whole window.
-        guard backPressure.isThrottled, !share.memory.isWaiting(for: .smallBody),
-            !share.memory.isWaiting(for: .largeBody), backPressure.relax(share.memory.share, openStreams: streams.count)
+        guard backPressure.isThrottled, !share.memory.isWaitingForBodies,
+            backPressure.relax(share.memory.share, openStreams: streams.count)
         else { return }
         announceSettings()
         wantFlush()
     }
 
-    /// Since when the client has read nothing of its responses, or sent nothing of the requests that it has begun; nil if the
-    /// server does not wait for it.
-    func stalledSince(_ calls: [ServerCall]) -> NIODeadline? {
-        if let unwritableSince { return unwritableSince }
-        if sendWindow <= 0, let oldest = calls.lazy.filter({ $0.output.count > 0 }).map(\.progressAt).min() {
-            return max(oldest, lastSentAt)
+    /// Hands frames to the socket. Much of a long chunk can stay in the channel, so it is charged until it is written.
+    @inline(__always)
+    func write(_ chunk: ByteBuffer, _ context: ChannelHandlerContext) {
+        let count = chunk.readableBytes
+        guard count > FrameHeader.maxLength else { return context.writeAndFlush(wrapOutboundOut(chunk), promise: nil) }
+        unwrittenChunks += 1
+        share.memory.add(count, as: .responses)
+        context.writeAndFlush(wrapOutboundOut(chunk)).assumeIsolated().whenComplete { [self] _ in
+            unwrittenChunks -= 1
+            share.memory.add(-count, as: .responses)
         }
-        let incomplete = calls.lazy.filter { $0.awaitsRequest && $0.memoryWaiter == nil }
-        return incomplete.map(\.progressAt).min().map { max($0, lastReadAt) }
+    }
+
+    // MARK: Eviction
+
+    /// Whether the connection as a whole takes no output at the moment.
+    private var isOutputBlocked: Bool { unwritableSince != nil || unwrittenChunks > 0 || sendWindow <= 0 }
+
+    /// Runs in each sweep. Returns true if it has closed the connection.
+    func evictIfStalled(_ context: ChannelHandlerContext, now: NIODeadline) -> Bool {
+        let memory = share.memory
+        if memory.mustEvict(now: now, stalledSince: { stalledSince(context, now: now) }) {
+            loop.refused(.stalled, peer)
+            closeNow()
+            return true
+        }
+        if isOutputBlocked { return false }
+        memory.reportStarvation(now: now)
+        // The connection works, but its client may have stopped reading some of its streams.
+        guard memory.starvesOthers(of: .responses, now: now) || memory.isStarved(of: .responses, now: now) else {
+            return false
+        }
+        for call in streams.all
+        where call.output.count > 0 && window(of: call) <= 0
+            && call.progressAt + loop.configuration.evictionTimeout <= now
+        {
+            call.noteRejection(for: .memory)
+            call.resetUnread()
+        }
+        return false
+    }
+
+    private func stalledSince(_ context: ChannelHandlerContext, now: NIODeadline) -> NIODeadline? {
+        if isOutputBlocked { return context.channel.outputStalled(since: unwritableSince ?? lastSentAt, now: now) }
+        let uploads = streams.all.lazy.filter { $0.awaitsRequest && $0.memory.hasBody }
+        return uploads.map(\.progressAt).min().map { max($0, lastReadAt) }
     }
 }

@@ -74,6 +74,12 @@ extension ServerCall {
         if let connection { connection.submit(.reset(code), self) } else { markForGateway() }
     }
 
+    /// Ends a stream that its client does not read. etcd's Go client resumes its watches after this code, but not after CANCEL.
+    func resetUnread() {
+        status = RPCStatus(.unavailable, "response not read")
+        reset(.internalError)
+    }
+
     /// Adds trailing metadata to the response, whatever its status will be. Names must be lower case.
     package func addTrailers(_ more: [(String, String)]) {
         loop.assertOwner()
@@ -118,7 +124,7 @@ extension ServerCall {
 
     func sent() {
         chargeOutput()
-        let action = state.send(isFull: output.count > loop.configuration.writeBufferHighWaterBytes)
+        let action = state.send(isFull: isOutputFull)
         // Under load, most messages follow others that the connection already knows about.
         if action != .nothing || transport != nil { perform(action) }
     }

@@ -97,7 +97,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Bytes sent by the handler that have not gone to the socket.
     package var bufferedBytes: Int { output.count }
 
-    /// False above the high-water mark. `CallHandler.writable` reports when it becomes true again.
+    /// False above the high-water mark, or earlier if memory is short. `CallHandler.writable` reports when it becomes true again.
     package var isWritable: Bool { !state.phase.isFull }
 
     /// Identifies the connection on its loop; nil once the call is closed.

@@ -53,6 +53,7 @@ extension ServerConnection {
             control.writePing(0)
             wantFlush()
         }
+        if evictIfStalled(context, now: now) { return }
         relaxBackPressure()
         if streams.count == 0 {
             if idleSince + limits.idleTimeout <= now, case .open = phase { beginDrain() }
@@ -62,22 +63,9 @@ extension ServerConnection {
     }
 
     private func sweepCalls(_ now: NIODeadline, _ limits: RPCServerConfiguration) {
-        let calls = streams.all
-        if let since = stalledSince(calls), since + limits.sweepInterval <= now {
-            if share.memory.mustEvict(stalledSince: since, now: now) {
-                loop.refused(.stalled, peer)
-                return closeNow()
-            }
-        } else {
-            share.memory.reportStarvation(now: now)
-        }
-        for call in calls {
-            let isEvicted = window(of: call) <= 0 && share.memory.mustEvict(stalledSince: call.progressAt, now: now)
-            if call.output.count > 0, isEvicted || call.progressAt + limits.stalledStreamTimeout <= now {
-                if isEvicted { call.noteRejection(for: .memory) }
-                call.status = RPCStatus(.unavailable, "response not read")
-                // etcd's Go client resumes its watches after this code. After CANCEL it would end them.
-                call.reset(.internalError)
+        for call in streams.all {
+            if call.output.count > 0, call.progressAt + limits.stalledStreamTimeout <= now {
+                call.resetUnread()
             } else if call.awaitsRequest, call.memoryWaiter == nil,
                 call.progressAt + limits.requestReceiveTimeout <= now
             {

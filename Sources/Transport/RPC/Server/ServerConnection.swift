@@ -77,6 +77,8 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     var sendWindow = FlowControl.initialWindow
     /// The peer's SETTINGS_INITIAL_WINDOW_SIZE.
     var peerStreamWindow = FlowControl.initialWindow
+    /// Long chunks of output that the socket has not taken completely.
+    var unwrittenChunks = 0
     /// Streams that fell below their low-water mark while output was written.
     var becameWritable: [ServerCall] = []
     private var isFlushing = false
@@ -257,7 +259,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
             collectOutput(&out)
             loop.returnScratch(out)
             loop.statistics.bytesOut &+= UInt64(out.readableBytes)
-            if out.readableBytes > 0 { context.writeAndFlush(wrapOutboundOut(out), promise: nil) }
+            if out.readableBytes > 0 { write(out, context) }
             notifyWritableCalls()
         }
         isFlushing = false
