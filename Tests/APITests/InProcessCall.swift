@@ -14,6 +14,7 @@ final class InProcessCall: CallTransport, @unchecked Sendable {
     // Unchecked: only the event loop uses the variables.
     private var call: ServerCall?
     private(set) var isWritable = true
+    private(set) var partCount = 0
     private var parts: [UInt8] = []
     private let loop: ServerLoop
     private let messages = Mutex([[UInt8]]())
@@ -50,6 +51,7 @@ final class InProcessCall: CallTransport, @unchecked Sendable {
 
     func send(part: UnsafeRawBufferPointer, isLast: Bool) {
         parts += part
+        partCount += 1
         if isLast { exchange(&parts, with: []).withUnsafeBytes(send) }
     }
 

@@ -1,6 +1,7 @@
 // A large revision reaches its watchers in one response, although the member never holds that response as a whole.
 
 import Foundation
+import MoonraftAPIOptions
 import MoonraftBlockingClient
 import MoonraftMVCC
 import MoonraftWire
@@ -68,9 +69,13 @@ private typealias Response = Etcdserverpb_WatchResponse
         }
     }
 
-    @Test(arguments: [WatchHub.maxBatchEvents, WatchHub.maxBatchEvents + 1], [true, false])
+    @Test(arguments: [2_048, 2_049], [true, false])
     func eachWatcherOfAStreamGetsItsOwnEvents(count: Int, isLive: Bool) throws {
-        try withNode(options: { $0.maxTxnOps = count }) { served in
+        func configure(_ options: inout APIOptions) {
+            options.maxTxnOps = count
+            options.maxWatchBatchEvents = 2_048
+        }
+        try withNode(options: configure) { served in
             func write() {
                 #expect(served.call(.txn, Encoded.txn(putting: keys(0..<count))) == .ok)
                 #expect(served.delete("k", to: "l") == .ok && served.write("z") == .ok)
@@ -151,6 +156,63 @@ private typealias Response = Etcdserverpb_WatchResponse
                 try call.cancel()
             }
             #expect(try compaction.end().status == .ok)
+            try call.cancel()
+        }
+    }
+
+    @Test(arguments: [true, false])
+    func aCompactionOfUnrelatedRevisionsDoesNotEndAStreamingWatcher(missesAnEvent: Bool) throws {
+        try withLargeValues { served in
+            let call = try pauseInsideDelete(served)
+            #expect(served.write("x") == .ok && served.write("x") == .ok)
+            let compaction = try served.open(.compact, Encoded.compaction(10))
+            #expect(eventually { served.node.store.compactRevision == 10 })
+            if missesAnEvent { #expect(served.write("k") == .ok) }
+            try call.read(true)
+            #expect(try call.take(Response.self).events.count == 60)
+            if !missesAnEvent { #expect(served.write("k") == .ok) }
+            #expect(try call.take(Response.self).events.map(\.kv.modRevision) == [11])
+            #expect(try compaction.end().status == .ok)
+            try call.cancel()
+        }
+    }
+
+    @Test func aCompactionOfAMissedEventEndsAStreamingWatcher() throws {
+        try withLargeValues { served in
+            let call = try pauseInsideDelete(served)
+            #expect(served.write("k") == .ok && served.write("x") == .ok)
+            let compaction = try served.open(.compact, Encoded.compaction(10))
+            #expect(eventually { served.node.store.compactRevision == 10 })
+            try call.read(true)
+            #expect(try call.take(Response.self).events.count == 60)
+            #expect(try call.take(Response.self).compactRevision == 10)
+            #expect(try compaction.end().status == .ok)
+            try call.cancel()
+        }
+    }
+
+    @Test func aLargeRevisionThatPassesDuringAnotherFollowsIt() throws {
+        try withLargeValues { served in
+            for key in keys(100..<105) { #expect(served.write(key, String(repeating: value, count: 10)) == .ok) }
+            let call = try InProcessCall(served, .watch, watch())
+            #expect(try call.take(Response.self).created)
+            try call.read(false)
+            #expect(served.delete("k", to: "k10100") == .ok && served.delete("k", to: "l") == .ok)
+            try call.waitUntilFull()
+            try call.read(true)
+            #expect(try (0..<2).map { _ in try call.take(Response.self).events.count } == [60, 5])
+            try call.cancel()
+        }
+    }
+
+    @Test func aDeleteOfSomeThousandSmallKeysIsNotStreamed() throws {
+        try withNode(options: { $0.maxTxnOps = 5_000 }) { served in
+            #expect(served.call(.txn, Encoded.txn(putting: keys(0..<5_000))) == .ok)
+            let call = try InProcessCall(served, .watch, watch())
+            #expect(try call.take(Response.self).created)
+            #expect(served.delete("k", to: "l") == .ok)
+            #expect(try call.take(Response.self).events.count == 5_000)
+            #expect(try served.onLoop { _ in call.partCount } == 0)
             try call.cancel()
         }
     }

@@ -30,6 +30,9 @@ package struct APIOptions: Sendable {
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = 8_192
     package var eventQueueBytes = 64 << 20
+    /// A revision with more events is sent in parts. Watchers do not share those, so the limit is as high as a step of about
+    /// 15 ms allows.
+    package var maxWatchBatchEvents = 16_384
     /// The state of this member's backups, for the console; nil if it makes none.
     package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups)?
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).

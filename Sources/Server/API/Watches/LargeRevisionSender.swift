@@ -181,7 +181,7 @@ final class LargeRevisionSender {
     private func finish(_ events: PinnedEvents, eventCount: Int) {
         current = nil
         if eventCount > 0 { events.watcher.wasNotifiedSinceTick = true }
-        hub.streamed(events.watcher, through: events.source.revision, eventCount: eventCount)
+        hub.streamed(events.watcher, eventCount: eventCount)
     }
 
     private func readFailed(_ error: MVCCError, _ events: PinnedEvents) {
@@ -189,7 +189,7 @@ final class LargeRevisionSender {
         // The member has installed a snapshot, in whose history the watcher begins this revision again.
         if isInsideResponse { return stream.fail(.historyChanged) }
         current = nil
-        hub.streamed(events.watcher, through: events.source.revision - 1, eventCount: 0)
+        hub.move(events.watcher, to: .unsynced)
     }
 }
 

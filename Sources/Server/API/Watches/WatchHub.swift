@@ -59,8 +59,7 @@ final class WatchHub {
     /// The approximate memory of a watcher without its keys.
     private static let watcherBytes = 256
     private static let deliveryQuantum = TimeAmount.milliseconds(2)
-    /// A revision is large if it has more events, or more bytes with its previous values.
-    static let maxBatchEvents = 2_048
+    /// A revision is large if it has more bytes with its previous values, or more events than `maxWatchBatchEvents`.
     static let maxBatchBytes = 4 << 20
 
     init(_ context: LoopContext, _ access: AccessControl) {
@@ -85,7 +84,8 @@ final class WatchHub {
     /// The largest revision that is encoded at once.
     var batchLimit: BatchLimit {
         BatchLimit(
-            maxEvents: Self.maxBatchEvents, maxBytes: Self.maxBatchBytes, countsPreviousValues: needsPreviousValues)
+            maxEvents: context.options.maxWatchBatchEvents, maxBytes: Self.maxBatchBytes,
+            countsPreviousValues: needsPreviousValues)
     }
 
     /// Watchers that have not received all events yet.
@@ -244,7 +244,11 @@ final class WatchHub {
         case .scan(let scan): advance(scan)
         case .gap(let gap):
             // The queue was full. The missing events are in the store, so the watchers catch up from there.
-            for watcher in all.watchers where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
+            for watcher in all.watchers where watcher.nextRevision <= gap.upperBound {
+                guard watcher.state == .synced else {
+                    watcher.miss(gap.lowerBound)
+                    continue
+                }
                 // The watcher has received everything before the gap.
                 watcher.nextRevision = max(watcher.nextRevision, gap.lowerBound)
                 move(watcher, to: .unsynced)
@@ -278,7 +282,11 @@ final class WatchHub {
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             var encodings = EventEncodings()
-            for watcher in watchers where watcher.state == .synced && watcher.nextRevision <= batch.revision {
+            for watcher in watchers where watcher.nextRevision <= batch.revision {
+                guard watcher.state == .synced else {
+                    watcher.miss(batch.revision)
+                    continue
+                }
                 let payload: EventPayload?
                 do throws(MVCCError) {
                     payload = try encodings.payload(watcher.variant, batch: batch, events: events, context: context)
@@ -324,22 +332,28 @@ final class WatchHub {
         do { try scan.step(reader: context.reader) } catch { return handle(.gap(revision...revision)) }
         if scan.nextPosition != nil { return backlog.prepend(.scan(scan)) }
         func isWaiting(_ watcher: Watcher) -> Bool { watcher.state == .synced && watcher.nextRevision <= revision }
-        scan.forEachMatch { if isWaiting($0.watcher) { stream($0) } }
-        for watcher in scan.latecomers.values where isWaiting(watcher) { move(watcher, to: .unsynced) }
+        scan.forEachMatch { if isWaiting($0.watcher) { stream($0) } else { $0.watcher.miss(revision) } }
+        for watcher in scan.latecomers.values {
+            if isWaiting(watcher) { move(watcher, to: .unsynced) } else { watcher.miss(revision) }
+        }
         deliveredRevision = max(deliveredRevision, revision)
     }
 
     /// Hands a watcher to its stream for one large revision. It has received all earlier events.
     func stream(_ events: PinnedEvents) {
-        events.watcher.nextRevision = events.source.revision
+        let revision = events.source.revision
+        events.watcher.nextRevision = revision
+        // Any revision that the hub has passed already may have events for it.
+        events.watcher.firstMissedRevision = revision < deliveredRevision ? revision + 1 : .max
         move(events.watcher, to: .streaming)
         events.watcher.stream.send(events)
     }
 
-    /// Takes a watcher back from its stream. It has received all events up to `revision`.
-    func streamed(_ watcher: Watcher, through revision: Int64, eventCount: Int) {
+    /// Takes a watcher back from its stream, which has sent the revision. The watcher skips the later revisions that had no
+    /// events for it, so a compaction of those does not end it.
+    func streamed(_ watcher: Watcher, eventCount: Int) {
         eventsSent &+= UInt64(eventCount)
-        watcher.nextRevision = revision + 1
-        move(watcher, to: revision >= deliveredRevision ? .synced : .unsynced)
+        watcher.nextRevision = min(watcher.firstMissedRevision, deliveredRevision + 1)
+        move(watcher, to: watcher.nextRevision > deliveredRevision ? .synced : .unsynced)
     }
 }

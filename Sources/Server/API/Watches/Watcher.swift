@@ -24,6 +24,8 @@ final class Watcher {
     /// The start revision in the client's request; 0 means only new events.
     let requestedRevision: Int64
     var nextRevision: Int64
+    /// While it is streaming: the first revision that it must read from history afterwards; `.max` if there is none.
+    var firstMissedRevision = Int64.max
     /// Its entry in the hub's index of all watchers.
     var token: WatcherToken?
     /// Only the hub changes it. A watcher is detached before the hub adds it and after the hub removes it.
@@ -46,6 +48,11 @@ final class Watcher {
         self.caller = caller
         self.requestedRevision = requestedRevision
         self.nextRevision = nextRevision
+    }
+
+    /// Notes that the hub has passed a revision that may have events for this watcher. Only a streaming watcher needs that.
+    func miss(_ revision: Int64) {
+        if state == .streaming { firstMissedRevision = min(firstMissedRevision, max(revision, nextRevision + 1)) }
     }
 }
 
@@ -72,7 +79,7 @@ protocol WatcherStream: AnyObject {
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
-    /// Sends the events of a large revision when the client takes them, and then calls ``WatchHub/streamed(_:through:eventCount:)``.
+    /// Sends the events of a large revision when the client takes them, and then calls ``WatchHub/streamed(_:eventCount:)``.
     func send(_ events: PinnedEvents)
     /// Ends the stream with all of its watchers.
     func fail(_ status: RPCStatus)
