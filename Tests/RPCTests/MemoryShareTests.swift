@@ -36,6 +36,14 @@ extension MemoryShare {
                 isBehind: false))
     }
 
+    @Test func largeReadsOfAllClientsStopAtAQuarterOfThePool() {
+        var share = MemoryShare.empty.filled(with: .responses) { $0.allowsLargeRead }.ofOtherClient
+        #expect(share.pool.responses / mebibyte == 24 && !share.allowsLargeRead)
+        share.pool = MemoryUsage()
+        share.pool.calls = share.limit
+        #expect(share.allowsLargeRead)
+    }
+
     @Test func aStalledUploadLeavesMemoryForItsSiblings() {
         var share = MemoryShare.empty.filled(with: .bodies) { $0.allowsBody(isLong: true) }
         #expect(share.ofSibling.allowsBody(isLong: true))

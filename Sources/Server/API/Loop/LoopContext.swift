@@ -189,8 +189,8 @@ final class LoopContext {
         if RequestCheck.hasTooManyOperations(txn, maxOps: options.maxTxnOps) {
             return RPCStatus(ApplyError.tooManyOperations)
         }
-        let steps = RequestCheck.operationCount(txn) * OperationCost.writeSteps
-        return steps > options.allowedTxnSteps ? .tooManySteps(options.maxTxnSteps) : nil
+        let limit = options.allowedTxnSteps / OperationCost.writeSteps
+        return RequestCheck.operationCount(txn) > limit ? .tooManyNestedOperations(limit) : nil
     }
 
     /// The validation error of a request, which is the same for every user; nil if it is valid.

@@ -191,6 +191,11 @@ extension RPCStatus {
         )
     }
 
+    static func tooManyNestedOperations(_ limit: Int) -> RPCStatus {
+        tooCostly(
+            "a transaction may have \(limit) operations and comparisons on all levels together (limits.max-txn-steps)")
+    }
+
     static func responseBeyondMemory(_ limit: Int) -> RPCStatus {
         tooCostly(
             "its response would need more than \(limit) bytes of memory (limits.memory); ask for fewer keys at a time")

@@ -35,7 +35,7 @@ private final class LongReadCall: CallHandler {
 
     func start() {
         request.call.handler = self
-        ticket = reads.add(request.call) {
+        ticket = reads.add(request.call, workingBytes: method == .txn ? TxnRead.workingBytes(of: message) : 0) {
             [context, method, message] store, reader -> (begunAt: NIODeadline, txn: TxnRead?, response: RangeResponse?)
             in
             let now = NIODeadline.now()

@@ -19,13 +19,15 @@ final class LongReads {
         fileprivate let call: ServerCall
         fileprivate let since: NIODeadline
         fileprivate let line: Line
+        fileprivate let workingBytes: Int
         /// Nil once the read has begun or was abandoned.
         fileprivate var start: (() -> Void)?
         fileprivate let abandoned: () -> Void
 
-        fileprivate init(_ call: ServerCall, _ line: Line, abandoned: @escaping () -> Void) {
+        fileprivate init(_ call: ServerCall, _ line: Line, workingBytes: Int, abandoned: @escaping () -> Void) {
             self.call = call
             self.line = line
+            self.workingBytes = workingBytes
             self.abandoned = abandoned
             since = call.loop.now
         }
@@ -72,10 +74,11 @@ final class LongReads {
 
     /// Runs `work` on the range thread when the call has its turn, and its client has room for a response.
     ///
+    /// - Parameter workingBytes: the memory to reserve from then until the response begins.
     /// - Returns: what to ``abandon(_:)`` if the call closes first; nil if it is closed already. `then` gets an error in both
     ///   cases.
     func add<Value>(
-        _ call: ServerCall, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
+        _ call: ServerCall, workingBytes: Int = 0, _ work: @escaping (MVCCStore, LMDBRecordReader) throws -> Value,
         then: @escaping (Result<Value, RPCStatus>) -> Void
     ) -> Ticket? {
         guard let connection = call.connectionID else {
@@ -84,7 +87,7 @@ final class LongReads {
         }
         let id = Line.ID(connection: connection, flow: call.flow)
         let line = lines[id] ?? Line(id)
-        let ticket = Ticket(call, line) { then(.failure(.abandoned)) }
+        let ticket = Ticket(call, line, workingBytes: workingBytes) { then(.failure(.abandoned)) }
         ticket.start = { [self, since = ticket.since] in run(work, in: id.flow, since: since, then: then) }
         line.tickets.append(ticket)
         line.openCount += 1
@@ -143,7 +146,9 @@ final class LongReads {
 
     private func startFirst(of line: Line) {
         guard let ticket = line.first else { return }
-        guard ticket.call.hasCapacity else { return ticket.call.waitForCapacity { [weak self] in self?.enqueue(line) } }
+        guard ticket.call.reserveWorkingMemory(bytes: ticket.workingBytes) else {
+            return ticket.call.waitForWorkingMemory(bytes: ticket.workingBytes) { [weak self] in self?.enqueue(line) }
+        }
         let start = ticket.start.take()
         ended(in: line)
         start?()

@@ -8,6 +8,8 @@ import NIOCore
 final class TxnRead {
     /// Nothing is pinned before the ranges are open, so a compaction can make the comparisons begin again.
     private static let maxAttempts = 3
+    /// The approximate memory of a range in the plan, with its cursor and its section.
+    private static let bytesPerOperation = 640
 
     private let context: LoopContext
     /// The bytes to which the plan refers.
@@ -25,6 +27,11 @@ final class TxnRead {
     }
 
     deinit { request.deallocate() }
+
+    /// What a transaction holds until its response begins. Its keys are in `request` and in the cursors.
+    static func workingBytes(of message: [UInt8]) -> Int {
+        2 * message.count + message.withUnsafeBytes { RequestCheck.operationCount($0) } * bytesPerOperation
+    }
 
     var oldestPinnedRevision: Int64? { cursors?.lazy.map(\.revision).min() }
 

@@ -15,6 +15,8 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
         case response
         /// The next message of a stream whose client is behind.
         case furtherMessage
+        /// The working memory of a read that needs much of it.
+        case largeRead
         /// The message of a request, by its size. Shorter ones can pass longer ones.
         case smallBody, mediumBody, largeBody
 
@@ -28,7 +30,7 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
 
         var kind: MemoryKind {
             switch self {
-            case .message, .response, .furtherMessage: .responses
+            case .message, .response, .furtherMessage, .largeRead: .responses
             case .smallBody, .mediumBody, .largeBody: .bodies
             }
         }
@@ -130,6 +132,7 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
             // The other half is for responses that have been begun.
             usage.responses <= loop.configuration.maxBufferedBytesPerConnection / 2
                 && share.allowsResponse(isBehind: false)
+        case .largeRead: share.allowsLargeRead && hasCapacity(for: .response)
         case .smallBody, .mediumBody, .largeBody: share.allowsBody(isLong: demand == .largeBody)
         }
     }

@@ -10,12 +10,15 @@ struct MemoryShare {
     static let reservedBytesPerConnection = 32 << 10
     /// A client that holds less of a kind gets more even if the other kinds have left nothing free.
     static let reservedBytesPerClient = 128 << 10
+    /// A read is large if it needs more working memory than this.
+    static let largeReadBytes = 1 << 20
     /// More free memory than this allows no longer queues, because they would only add latency.
     private static let maxUsefulBytes = 512 << 20
 
     /// Divisors of the free memory. Requests get little, because the log cannot take more of them at a time.
     private static let callDivisor = 2
     private static let bodyDivisor = 8
+    private static let largeReadDivisor = 2
     /// Multiples of it. Subscriptions get much, because they cannot wait.
     private static let watcherMultiple = 8
     private static let streamMultiple = 16
@@ -63,6 +66,10 @@ struct MemoryShare {
         client.responses + (isBehind ? 2 : 1) * connection.responses <= free
             || (client.responses < Self.reservedBytesPerClient && pool.responses < limit - headroom)
     }
+
+    /// Whether a large read may begin. It can hold its memory for a long time, so no client is guaranteed one: with one on each
+    /// event loop, a client could fill the pool. But one may begin if only the other kinds fill it, such as the waiting requests.
+    var allowsLargeRead: Bool { pool.responses <= max(free / Self.largeReadDivisor, Self.largeReadBytes) }
 
     /// Whether the client may add a subscription. One that does not fit is rejected, because no wait would end. So only
     /// other subscriptions count here: the other kinds give way by back-pressure.

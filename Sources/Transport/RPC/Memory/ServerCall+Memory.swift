@@ -137,6 +137,24 @@ extension ServerCall {
         }
     }
 
+    // MARK: Working memory
+
+    /// Reserves what a read needs to prepare its response, which then replaces the reservation. Returns false if it must wait.
+    package func reserveWorkingMemory(bytes: Int) -> Bool {
+        if isOpen, memory.account?.hasCapacity(for: demand(workingBytes: bytes)) == false { return false }
+        if bytes > 0 { reserveResponse(bytes: bytes) }
+        return true
+    }
+
+    /// Like ``waitForCapacity(then:)``, until the reservation can succeed.
+    package func waitForWorkingMemory(bytes: Int, then body: @escaping () -> Void) {
+        if memoryWaiter == nil { wait(for: demand(workingBytes: bytes), then: body) }
+    }
+
+    private func demand(workingBytes: Int) -> MemoryAccount.Demand {
+        workingBytes > MemoryShare.largeReadBytes ? .largeRead : responseDemand
+    }
+
     // MARK: Waits
 
     private func wait(for demand: MemoryAccount.Demand, then body: @escaping () -> Void) {
