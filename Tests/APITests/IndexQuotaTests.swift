@@ -27,8 +27,9 @@ import Testing
         let before = usedBytes
         while usedBytes < 8_000_000, shares.take(growth, of: user, usedBytes: usedBytes, now: now) {
             usedBytes += growth.bytes
+            shares.finish(growth.bytes)
         }
-        shares.noteRejection(growth, of: user, usedBytes: usedBytes, now: now)
+        shares.noteRejection(growth, of: user, usedBytes: usedBytes)
         return usedBytes - before
     }
 
@@ -51,14 +52,36 @@ import Testing
         #expect(fill(as: "other") > 30_000)
     }
 
-    @Test mutating func aShareIsRenewedOnlyAfterAnHourWithoutARejection() {
+    @Test mutating func aUserWhoKeepsTryingGetsASmallerShareEveryHour() {
         fill(as: "careless")
-        for _ in 0..<3 {
+        for _ in 0..<24 {
             now = now + .minutes(59)
             #expect(fill(as: "careless") == 0)
+            now = now + .minutes(1)
+            #expect(fill(as: "careless") > 0)
         }
-        now = now + .minutes(60)
-        #expect(fill(as: "careless") > 0)
+        #expect(usedBytes < 7_260_000)
+        now = now + .hours(2)
+        #expect(fill(as: "careless") > 80_000)
+    }
+
+    @Test mutating func aCompactionReturnsAShareAtOnce() {
+        fill(as: "careless")
+        for _ in 0..<3 {
+            let added = fill(as: "locker")
+            #expect(added == 98_000)
+            usedBytes -= added
+        }
+    }
+
+    @Test(arguments: [true, false]) mutating func writesThatAddNothingCountOnlyUntilTheyFinish(finishes: Bool) {
+        let growth = IndexGrowth(bytes: 1000, maxNewKeyBytes: 50)
+        var granted = 0
+        while granted < 500, shares.take(growth, of: "user", usedBytes: 7_200_000, now: now) {
+            granted += 1
+            if finishes { shares.finish(growth.bytes) }
+        }
+        #expect(granted == (finishes ? 500 : 100))
     }
 
     @Test mutating func manyUsersTogetherCanReachTheAlarm() {
@@ -89,6 +112,62 @@ import Testing
             #expect(served.node.store.indexQuotaUse > 130_000)
             #expect(served.write("open", as: try served.logIn("guest")) == .ok)
             #expect(!served.node.status.hasNoSpaceAlarm)
+        }
+    }
+
+    private func putShortKeys(_ numbers: Range<Int>, _ served: ServedNode, as token: CallHeaders = []) -> RPCStatus {
+        served.call(.txn, Encoded.txn(putting: numbers.map { "k/\($0)" }), metadata: token)
+    }
+
+    /// The histories of 38 keys become large blocks, and those of 76 keys stay small.
+    @Test(arguments: [38, 76]) func historiesThatGrowTogetherDoNotJumpOverTheShares(keys: Int) throws {
+        try withSmallIndex { served throws in
+            served.switchAuthenticationOn()
+            let root = try served.logIn("root")
+            #expect((0..<1000).contains { _ in putShortKeys(0..<keys, served, as: root) == .noSpace })
+            #expect((150_000..<195_000).contains(served.node.store.indexQuotaUse))
+            #expect(served.write("open", as: try served.logIn("guest")) == .ok)
+        }
+    }
+
+    /// With nine versions, the delete doubles each history.
+    @Test(arguments: [1, 9]) func aLargeDeleteStopsOnlyNewKeysUntilItIsCompacted(versions: Int) throws {
+        try withSmallIndex { served in
+            let store = served.node.store
+            #expect(served.write("other") == .ok)
+            for first in stride(from: 0, to: 20_000, by: 100) where store.indexQuotaUse < 150_000 {
+                for _ in 0..<versions { #expect(putShortKeys(first..<first + 100, served) == .ok) }
+            }
+            #expect(served.delete("k/", to: "k0") == .ok)
+            #expect(served.write("new") == .noSpace)
+            #expect(served.write("other") == .ok)
+
+            #expect(served.call(.compact, Encoded.compaction(store.currentRevision)) == .ok)
+            #expect(served.write("new") == .ok)
+            #expect(eventually { store.indexUseWithoutTombstones == store.indexBytesInUse })
+        }
+    }
+
+    @Test func creatingAndDeletingWithoutCompactionIsBounded() throws {
+        try withSmallIndex { served in
+            for first in stride(from: 0, to: 20_000, by: 100) {
+                guard putShortKeys(first..<first + 100, served) == .ok else { break }
+                #expect(served.delete("k/", to: "k0") == .ok)
+            }
+            #expect((200_000..<225_000).contains(served.node.store.indexBytesInUse))
+        }
+    }
+
+    @Test func failedPutsDoNotUseUpAShare() throws {
+        try withSmallIndex { served throws in
+            served.switchAuthenticationOn()
+            #expect(fill(served, keyBytes: 500, as: try served.logIn("root")) == .noSpace)
+            let guest = try served.logIn("guest")
+            let put = Etcdserverpb_PutRequest.with {
+                $0.key = Data("open".utf8)
+                $0.lease = 77
+            }
+            #expect((0..<100).allSatisfy { _ in served.call(.put, put.encoded, metadata: guest).code == .notFound })
         }
     }
 

@@ -34,7 +34,7 @@ final class ServedNode {
     ///   - slowTime: requests that take longer are reported; 0 reports all.
     init(
         plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
-        quotaAtApply: Int64 = 0,
+        quotaAtApply: Int64 = 0, rpc: RPCServerConfiguration = RPCServerConfiguration(),
         options change: (inout APIOptions) -> Void = { _ in }, node configure: (inout NodeOptions) -> Void = { _ in }
     ) throws {
         directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
@@ -84,7 +84,7 @@ final class ServedNode {
         serving.slowRequestTime = slowTime
         change(&serving)
         server = try APIServer(
-            node: node, options: serving, configuration: RPCServerConfiguration(), loopCount: 1, policy: policy,
+            node: node, options: serving, configuration: rpc, loopCount: 1, policy: policy,
             admin: nil, peers: { [] }, agreement: PluginAgreement(set, logger: logger), logger: logger,
             fatal: { fatalError($0) })
         node.start(sinks: server.sinks)
@@ -168,12 +168,13 @@ func prepareSingleMember(in directory: String) -> NodeOptions {
 /// Runs `body` with a served node and stops it.
 func withNode(
     plugin: (hooks: [String], lua: String)? = nil, manifest more: String = "", slowTime: Duration = .zero,
-    quotaAtApply: Int64 = 0,
+    quotaAtApply: Int64 = 0, rpc: RPCServerConfiguration = RPCServerConfiguration(),
     options: (inout APIOptions) -> Void = { _ in }, node: (inout NodeOptions) -> Void = { _ in },
     _ body: (ServedNode) throws -> Void
 ) throws {
     let served = try ServedNode(
-        plugin: plugin, manifest: more, slowTime: slowTime, quotaAtApply: quotaAtApply, options: options, node: node)
+        plugin: plugin, manifest: more, slowTime: slowTime, quotaAtApply: quotaAtApply, rpc: rpc, options: options,
+        node: node)
     do {
         try body(served)
     } catch {

@@ -2,14 +2,21 @@ import Foundation
 import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftNode
+import MoonraftStateMachine
 import MoonraftWire
 import NIOCore
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftRPC
 
 @Suite struct WritePipelineTests {
     private let long = String(repeating: "x", count: 2000)
+    private let large = String(repeating: "x", count: 500_000)
+    private let putWithPrevious = Etcdserverpb_PutRequest.with {
+        $0.key = Data("k".utf8)
+        $0.prevKv = true
+    }
 
     /// This member has neither space nor a leader, so every admitted write waits.
     @Test func anOversizedWriteIsRejectedBeforeItWaits() throws {
@@ -52,6 +59,51 @@ import Testing
         }
     }
 
+    @Test func theAlarmIsProposedAgainIfTheMailboxIsFull() throws {
+        try withNode(options: { $0.quotaBytes = 1 }) { served throws in
+            served.node.blockProposals()
+            let call = try served.open(.put, Encoded.put("k", long))
+            #expect(eventually { (try? served.onLoop { $0.context.quota.hasWaiters }) == true })
+            served.node.unblockProposals()
+            #expect(try call.end().status == .noSpace)
+            #expect(eventually { served.node.status.hasNoSpaceAlarm })
+        }
+    }
+
+    @Test func aResponseThatGrowsDuringAWaitIsReservedAgain() throws {
+        let rpc = RPCServerConfiguration()
+        try withNode(rpc: rpc) { served throws in
+            served.node.blockProposals()
+            let call = try served.open(.put, putWithPrevious.encoded)
+            #expect(eventually { (try? served.onLoop { $0.context.quota.reservedBytes > 0 }) == true })
+            try served.overtakeBlockedWrites(putting: "k", large)
+            #expect(eventually { rpc.memory.usage.responses >= large.utf8.count })
+            served.node.unblockProposals()
+            #expect(try call.end().status == .ok)
+        }
+    }
+
+    @Test func aWriteThatIsAdmittedAgainDoesNotWaitForItsOwnMemory() throws {
+        var rpc = RPCServerConfiguration()
+        rpc.maxBufferedBytesPerConnection = large.utf8.count
+        let copier = """
+            return { admit_mutate = function()
+                local hot = kv.get("hot")
+                kv.put("seen/hot", hot and hot.value or "nothing")
+            end }
+            """
+        try withNode(plugin: (["admit_mutate"], copier), manifest: #"writes = ["seen/"]"#, rpc: rpc) { served throws in
+            #expect(served.write("k", large) == .ok)
+            served.node.blockProposals()
+            let call = try served.open(.put, putWithPrevious.encoded)
+            #expect(eventually { rpc.memory.usage.responses >= large.utf8.count })
+            try served.overtakeBlockedWrites(putting: "hot", "changed")
+            served.node.unblockProposals()
+            #expect(try call.end().status == .ok)
+            #expect(try served.read("seen/hot")?.value == Data("changed".utf8))
+        }
+    }
+
     @Test func waitsEndOnlyWhenNothingIsAppliedForTheTimeoutOfRequests() throws {
         try withStillNode { still throws in
             func endsWaits(atSecond second: Int64, applied index: UInt64) throws -> Bool {
@@ -77,5 +129,28 @@ import Testing
                 #expect(status.code == .resourceExhausted && status.reason == .interrupted)
                 #expect(served.node.store.currentRevision == 2)
             })
+    }
+}
+
+extension Node {
+    /// Lets the mailbox of the replica appear full.
+    fileprivate func blockProposals() {
+        status.mailbox.queuedBytes.wrappingAdd(UInt64(options.replica.maxPendingBytes), ordering: .relaxed)
+    }
+
+    fileprivate func unblockProposals() {
+        status.mailbox.queuedBytes.wrappingSubtract(UInt64(options.replica.maxPendingBytes), ordering: .relaxed)
+    }
+}
+
+extension ServedNode {
+    fileprivate func overtakeBlockedWrites(putting key: String, _ value: String) throws {
+        let entry = Command.encode(kind: .put, body: Encoded.put(key, value))
+        let isProposed = try onLoop { [node] _ in
+            node.unblockProposals()
+            defer { node.blockProposals() }
+            return node.propose(entry, waiter: nil)
+        }
+        #expect(isProposed)
     }
 }

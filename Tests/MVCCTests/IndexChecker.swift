@@ -69,6 +69,7 @@ extension KeyIndex {
         let entries = leaves.flatMap { leaf in (0..<leaf.count).map { LeafPlace(leaf: leaf, position: $0) } }
         must(entries.count == entryCount)
         must(entries.reduce(0) { $0 + $1.entry.older.count } == olderCount)
+        must(entries.reduce(0) { $0 + $1.entry.tombstoneBytes } == tombstoneBytes)
         must(nodeCount == usage.nodes, "nodes leaked")
         let used = entries.reduce(separatorBytes) { $0 + memory($1) } + leaves.reduce(0) { $0 + $1.bodySize }
         must(used == usage.arenaBytes, "arena bytes leaked")

@@ -9,6 +9,8 @@ struct KeyEntry {
     /// Numbers are read and written as whole words, so this many bytes must exist after an encoded entry.
     static let padding = 8
     static let maxEncodedSize = 4 + 8 * 8
+    /// About what an encoded entry grows by when it gets a history.
+    static let historyAddressBytes = 8
 
     var modMain: Int64
     var modSub: UInt32
@@ -43,6 +45,11 @@ struct KeyEntry {
 
     /// Whether compaction may find versions to remove here.
     @inline(__always) var isDirty: Bool { !older.isEmpty || !isLive }
+
+    /// The most memory that the deletion of this key has added; 0 if it is live or its history is compacted.
+    @inline(__always) var tombstoneBytes: Int {
+        isLive || older.isEmpty ? 0 : older.tailBytes &+ Self.historyAddressBytes
+    }
 
     /// What the key adds to a total: nothing if it is deleted.
     @inline(__always) func total(keyLength: Int) -> LiveTotal {

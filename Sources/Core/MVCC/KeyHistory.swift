@@ -23,6 +23,10 @@ struct KeyHistory {
         var first: UInt32
         var count: UInt32
         var capacity: UInt32
+
+        @inline(__always) var isFull: Bool { first &+ count == capacity }
+        /// Moving all items for a little room would make every append slow.
+        @inline(__always) var hasRoomAtStart: Bool { first > capacity / 4 }
     }
 
     private static let itemsOffset = 12
@@ -38,6 +42,15 @@ struct KeyHistory {
     @inline(__always) var count: Int { Int(header?.pointee.count ?? 0) }
     /// The size of the block.
     var bytes: Int { header.map { Self.blockSize(Int($0.pointee.capacity)) } ?? 0 }
+    /// The bytes that hold the last item or no item at all. They include whatever the last append has allocated.
+    var tailBytes: Int { isEmpty ? 0 : KeyArena.rounded(bytes) - (count - 1) * Self.itemSize }
+
+    /// The bytes that the next append allocates, but at least those of its item.
+    var appendCost: Int {
+        guard let block = header?.pointee else { return KeyArena.rounded(Self.blockSize(1)) }
+        guard block.isFull, !block.hasRoomAtStart else { return Self.itemSize }
+        return Self.blockSize(Self.capacity(after: Int(block.capacity))) - bytes
+    }
 
     @inline(__always) subscript(position: Int) -> KeyVersion {
         guard let header, position >= 0, position < count else {
@@ -66,7 +79,7 @@ struct KeyHistory {
         let revision = version.revision
         precondition(revision.main >= 0, "a version at revision \(revision)")
         var block = header ?? Self.make(capacity: 1, &arena)
-        if block.pointee.first &+ block.pointee.count == block.pointee.capacity { block = Self.makeRoom(block, &arena) }
+        if block.pointee.isFull { block = Self.makeRoom(block, &arena) }
         let item = Self.item(block, Int(block.pointee.count))
         item.storeBytes(of: version.isTombstone ? revision.main | .min : revision.main, as: Int64.self)
         item.storeBytes(of: UInt32(truncatingIfNeeded: revision.sub), toByteOffset: 8, as: UInt32.self)
@@ -96,21 +109,27 @@ struct KeyHistory {
             .initializeMemory(as: Header.self, to: Header(first: 0, count: 0, capacity: UInt32(capacity)))
     }
 
-    /// Uses the room that compaction has left at the start, or else doubles the block.
+    /// Uses the room that compaction has left at the start, or else enlarges the block.
     private static func makeRoom(
         _ block: UnsafeMutablePointer<Header>, _ arena: inout KeyArena
     ) -> UnsafeMutablePointer<Header> {
         let capacity = Int(block.pointee.capacity)
-        // Moving all items for a little room would make every append slow.
-        if block.pointee.first > capacity / 4 {
+        if block.pointee.hasRoomAtStart {
             let items = item(block, 0)
             block.pointee.first = 0
             item(block, 0).copyMemory(from: items, byteCount: Int(block.pointee.count) &* itemSize)
             return block
         }
-        block.pointee.capacity *= 2
-        return arena.grow(block, from: blockSize(capacity), to: blockSize(capacity &* 2))
+        let newCapacity = Self.capacity(after: capacity)
+        block.pointee.capacity = UInt32(newCapacity)
+        return arena.grow(block, from: blockSize(capacity), to: blockSize(newCapacity))
             .bindMemory(to: Header.self, capacity: 1)
+    }
+
+    /// Large blocks grow in small steps, so that a few writes cannot double the index. Small ones double, because each step leaves
+    /// a block in a free list of the arena.
+    private static func capacity(after capacity: Int) -> Int {
+        capacity &+ (blockSize(capacity) > KeyArena.largestClass ? capacity / 16 : capacity)
     }
 
     @inline(__always)

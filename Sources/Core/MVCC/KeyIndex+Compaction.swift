@@ -28,7 +28,9 @@ extension KeyIndex {
             let drops = min(budget, Self.unreachableOlder(entry, revision))
             if drops > 0 {
                 for older in 0..<drops { removed.append(entry.older[older].revision) }
+                tombstoneBytes &-= entry.tombstoneBytes
                 entry.older.dropOldest(drops, &arena)
+                tombstoneBytes &+= entry.tombstoneBytes
                 leaf.setEntry(position, entry, &arena)
                 olderCount &-= drops
                 budget &-= drops

@@ -30,6 +30,8 @@ final class KeyIndex {
     var entryCount = 0
     /// Number of older versions of all keys.
     var olderCount = 0
+    /// The sum of ``KeyEntry/tombstoneBytes``.
+    var tombstoneBytes = 0
     /// The path of the last `locate`: the inner nodes from the root down, and the child taken in each.
     let pathNodes: UnsafeMutablePointer<IndexNode>
     let pathChildren: UnsafeMutablePointer<Int>
@@ -156,8 +158,10 @@ final class KeyIndex {
         liveHash &+= UInt64(checksum) &- UInt64(old.checksum)
         let keyLength = place.leaf.keyLength(place.position)
         let delta = entry.total(keyLength: keyLength) &- old.total(keyLength: keyLength)
+        if !old.isLive { tombstoneBytes &-= old.tombstoneBytes }
         entry.older = old.older
         entry.older.append(old.newest(keyLength: keyLength), &arena)
+        if !entry.isLive { tombstoneBytes &+= entry.tombstoneBytes }
         olderCount &+= 1
         place.leaf.setEntry(place.position, entry, &arena)
         if delta != LiveTotal() { addLive(delta) }

@@ -94,6 +94,15 @@ extension MVCCStore {
         return extent.walkSteps + extent.keys * OperationCost.recordSteps + extent.bytes / OperationCost.bytesPerStep
     }
 
+    /// The bytes that a put adds to the index, and whether it creates its key.
+    package func indexGrowth(ofPut key: UnsafeRawBufferPointer) -> (bytes: Int, createsKey: Bool) {
+        let keyOverheadBytes = 48
+        return reading {
+            guard let entry = index.find(key) else { return (keyOverheadBytes + key.count, true) }
+            return (entry.older.appendCost + (entry.older.isEmpty ? KeyEntry.historyAddressBytes : 0), !entry.isLive)
+        }
+    }
+
     /// The steps in which a delete finds its keys, and the number of these keys. Deleted keys cost steps until they are
     /// compacted.
     package func search(for delete: DeleteRangeRequestView) -> (steps: Int, keys: Int) {

@@ -33,6 +33,7 @@ import Synchronization
     /// Written when the write lock is released.
     private let publishedIndexBytes = Atomic(0)
     private let publishedIndexQuotaUse = Atomic(0)
+    private let publishedIndexUseWithoutTombstones = Atomic(0)
     /// Records that reads have found damaged since the last `takeDamage`.
     private let damage = Mutex<[Revision]>([])
 
@@ -90,8 +91,10 @@ import Synchronization
         let (arenaBytes, nodes) = index.usage
         let bytes = arenaBytes + nodes * IndexLeaf.size
         let deletedBytes = bytes / max(1, index.entryCount) * (index.entryCount - index.liveCount)
+        let exemptBytes = min(deletedBytes + index.tombstoneBytes, configuration.indexQuotaBytes / 16, bytes)
         publishedIndexBytes.store(bytes, ordering: .relaxed)
-        publishedIndexQuotaUse.store(bytes - min(deletedBytes, configuration.indexQuotaBytes / 16), ordering: .relaxed)
+        publishedIndexQuotaUse.store(bytes - exemptBytes, ordering: .relaxed)
+        publishedIndexUseWithoutTombstones.store(bytes - max(exemptBytes, index.tombstoneBytes), ordering: .relaxed)
         lock.unlock()
     }
 
@@ -104,11 +107,21 @@ import Synchronization
     /// writes resume, so deleted keys are exempt up to a sixteenth of the quota.
     package var indexQuotaUse: Int { publishedIndexQuotaUse.load(ordering: .relaxed) }
 
-    /// Whether the index has reached its quota. Any thread.
+    /// ``indexQuotaUse`` without the memory that deletes have added. Any thread.
+    ///
+    /// Deletes are never rejected, and can double an index of short keys. That must not stop updates or raise the alarm.
+    package var indexUseWithoutTombstones: Int { publishedIndexUseWithoutTombstones.load(ordering: .relaxed) }
+
+    /// Whether only deletes have taken the index beyond its quota. It must get no new keys then, which bounds the tombstones.
+    package var isIndexFullOfTombstones: Bool {
+        indexQuotaUse >= configuration.indexQuotaBytes && indexUseWithoutTombstones < configuration.indexQuotaBytes
+    }
+
+    /// Whether puts have filled the quota of the index. Any thread.
     ///
     /// It is false directly after a compaction of the current revision, because the next compaction needs a new revision.
     package var isIndexFull: Bool {
-        indexQuotaUse >= configuration.indexQuotaBytes && currentRevision > compactRevision
+        indexUseWithoutTombstones >= configuration.indexQuotaBytes && currentRevision > compactRevision
     }
 
     /// Runs `body` under the write lock. Takes the lock unless a batch already holds it.

@@ -134,12 +134,10 @@ package struct RequestCost: Equatable, Sendable {
 
 /// An estimate of the memory that the puts of a command add to the key index.
 package struct IndexGrowth: Equatable, Sendable {
-    private static let keyOverheadBytes = 48
-    private static let versionBytes = 16
-
     package var bytes: Int
     /// The length of the longest key that does not exist yet; 0 if all exist.
     package var maxNewKeyBytes: Int
+    package var createsKeys: Bool { maxNewKeyBytes > 0 }
 
     package init(bytes: Int = 0, maxNewKeyBytes: Int = 0) {
         self.bytes = bytes
@@ -147,8 +145,8 @@ package struct IndexGrowth: Equatable, Sendable {
     }
 
     fileprivate mutating func addPut(of key: UnsafeRawBufferPointer, in store: MVCCStore) {
-        guard store.metadata(of: key) == nil else { return bytes += Self.versionBytes }
-        bytes += Self.keyOverheadBytes + key.count
-        maxNewKeyBytes = max(maxNewKeyBytes, key.count)
+        let growth = store.indexGrowth(ofPut: key)
+        bytes += growth.bytes
+        if growth.createsKey { maxNewKeyBytes = max(maxNewKeyBytes, key.count) }
     }
 }

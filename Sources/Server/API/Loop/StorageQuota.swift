@@ -19,7 +19,7 @@ final class StorageQuota {
         case fits
         /// It fits only without the writes that have no result yet. These may still fail, or count twice for a moment.
         case contended
-        /// The rest of the key index is kept for others (``IndexShares``).
+        /// The rest of the key index is kept for others (``IndexShares``), or tombstones fill it.
         case exceedsShare
         case full
     }
@@ -28,7 +28,7 @@ final class StorageQuota {
         let cost: RequestCost
         let user: String?
         let call: ServerCall
-        /// It waits for a compaction until then.
+        /// It waits for a compaction, or for the replica to take the alarm, until then.
         let deadline: NIODeadline
         let resume: (RPCStatus?) -> Void
     }
@@ -82,12 +82,17 @@ final class StorageQuota {
         if cost.quotaBytes > freeBytes { return .full }
         if let growth = cost.indexGrowth {
             if store.isIndexFull { return .full }
+            if growth.createsKeys, store.isIndexFullOfTombstones { return .exceedsShare }
             let isAllowed = indexShares.withLockedValue {
-                $0.allows(growth, of: user, usedBytes: store.indexQuotaUse, now: loop.now)
+                $0.allows(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
             }
             if !isAllowed { return .exceedsShare }
         }
         return cost.quotaBytes &+ reservedBytes > freeBytes ? .contended : .fits
+    }
+
+    private func indexUse(for growth: IndexGrowth) -> Int {
+        growth.createsKeys ? store.indexQuotaUse : store.indexUseWithoutTombstones
     }
 
     // MARK: Reservations
@@ -102,8 +107,14 @@ final class StorageQuota {
     /// - Returns: false if the index has no space for this write.
     func takeIndexShare(_ growth: IndexGrowth, of user: String?) -> Bool {
         if growth.bytes > 0, store.isIndexFull { return false }
-        return indexShares.withLockedValue { $0.take(growth, of: user, usedBytes: store.indexQuotaUse, now: loop.now) }
+        if growth.createsKeys, store.isIndexFullOfTombstones { return false }
+        return indexShares.withLockedValue {
+            $0.take(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
+        }
     }
+
+    /// A write that has taken these bytes of a share is applied, or has failed.
+    func finishIndexGrowth(_ bytes: Int) { indexShares.withLockedValue { $0.finish(bytes) } }
 
     // MARK: Waiting
 
@@ -136,9 +147,9 @@ final class StorageQuota {
             noteExceededShare(waiter)
             waiter.resume(.noSpace)
         case .full:
-            _ = node.propose(
-                Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core), waiter: nil)
-            waiter.resume(.noSpace)
+            let alarm = Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core)
+            let isProposed = node.propose(alarm, waiter: nil)
+            !isProposed && waiter.deadline > .now() ? keep(waiter) : waiter.resume(.noSpace)
         }
     }
 
@@ -146,7 +157,7 @@ final class StorageQuota {
         guard let growth = waiter.cost.indexGrowth else { return }
         waiter.call.noteRejection(for: .memory)
         indexShares.withLockedValue {
-            $0.noteRejection(growth, of: waiter.user, usedBytes: store.indexQuotaUse, now: loop.now)
+            $0.noteRejection(growth, of: waiter.user, usedBytes: indexUse(for: growth))
         }
     }
 

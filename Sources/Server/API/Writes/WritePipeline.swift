@@ -50,6 +50,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     private let recipient: Recipient
     private var cost = RequestCost()
     private var reservedBytes: Int64 = 0
+    private var indexBytes = 0
     private var slot: ProposalWindow.Slot?
     /// The replica sets this before it responds, while the loop does not use it.
     private var times = ProposalTimes()
@@ -159,11 +160,13 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// This comes last, because the writes that were ahead in the queues may have used up the share.
     private func takeIndexShare() {
-        guard let growth = cost.indexGrowth, !context.quota.takeIndexShare(growth, of: indexUser) else {
-            return propose()
+        guard let growth = cost.indexGrowth else { return propose() }
+        guard context.quota.takeIndexShare(growth, of: indexUser) else {
+            release()
+            return waitForSpace()
         }
-        release()
-        waitForSpace()
+        indexBytes = growth.bytes
+        propose()
     }
 
     /// Continues after a wait. The keys that the write covers may have changed meanwhile, and its cost with them.
@@ -270,6 +273,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     private func release(wasApplied: Bool = false) {
         context.quota.release(exchange(&reservedBytes, with: 0))
+        if indexBytes > 0 { context.quota.finishIndexGrowth(exchange(&indexBytes, with: 0)) }
         if let slot = slot.take() { context.proposals.release(slot, wasApplied: wasApplied) }
     }
 
