@@ -11,7 +11,7 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
     enum Demand: Int, CaseIterable {
         /// The next message of a stream whose client has read all earlier ones.
         case message
-        /// The response of a unary call.
+        /// The response of a unary call, or a chunk of a range.
         case response
         /// The next message of a stream whose client is behind.
         case furtherMessage

@@ -152,7 +152,7 @@ extension ServerCall {
     }
 
     private func demand(workingBytes: Int) -> MemoryAccount.Demand {
-        workingBytes > MemoryShare.largeReadBytes ? .largeRead : responseDemand
+        workingBytes > MemoryShare.largeReadBytes ? .largeRead : .response
     }
 
     // MARK: Waits
