@@ -172,6 +172,16 @@ import Testing
         #expect(try paused.lines() == ["1: head"] && slow.lines() == ["1: head", "1: reset 2"])
     }
 
+    @Test func aConnectionThatWaitsForABusyServerIsNotEvicted() throws {
+        let uploader = try connect()
+        try begin(1, length: 500_000, on: uploader)
+        try uploader.http2().share.scheduleTransfer {}
+        let other = try connect()
+        try begin(1, length: large, on: other)
+        for server in [other, uploader] { try server.http2().sweep(now: .now() + .seconds(100)) }
+        #expect(uploader.isOpen)
+    }
+
     enum Stall: CaseIterable { case connection, stream, upload }
 
     @Test(arguments: Stall.allCases) func whatMakesNoProgressIsEndedOnlyWhenAnotherConnectionWaits(stall: Stall) throws

@@ -30,6 +30,15 @@ package final class ClientShare: @unchecked Sendable {
     /// The flow in which the connection's socket is read and written.
     var flow: Flow { Flow(client: client, requestClass: .transfer) }
 
+    /// Reads or writes the socket when the client has its turn.
+    func scheduleTransfer(_ work: @escaping () -> Void) {
+        memory.scheduledTransfers += 1
+        loop.scheduler.add(to: flow) { [memory] in
+            memory.scheduledTransfers -= 1
+            work()
+        }
+    }
+
     var isUnauthenticated: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 
     /// Whether the connection has ended. Any thread may read this.

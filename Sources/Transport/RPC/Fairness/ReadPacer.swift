@@ -193,7 +193,7 @@ final class ReadPacer: ChannelDuplexHandler {
         }
         isWaiting = true
         guard isUnauthenticated, meter.budget.isUsedUp(isUnauthenticated: true) else {
-            return loop.scheduler.add(to: meter.share.flow, runQuantum)
+            return meter.share.scheduleTransfer(runQuantum)
         }
         loop.scheduler.add(to: meter.share.flow, after: meter.nextUnauthenticatedQuantum) { [self] in
             meter.budget.beginQuantum(now: meter.clock(), afterPause: true)

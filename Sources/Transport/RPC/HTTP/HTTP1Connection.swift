@@ -65,6 +65,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     ) throws {
         // A client may half-close after the request and still wait for the response.
         try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+        // Parallel requests need a connection each, and SwiftNIO keeps one buffer for each read of a cycle.
+        try channel.syncOptions?.setOption(.maxMessagesPerRead, value: 1)
+        try channel.syncOptions?.setOption(
+            .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 2048, initial: 16384, maximum: 32768))
         let operations = channel.pipeline.syncOperations
         let input = HTTP1InputGuard(
             limit: loop.configuration.maxHTTPHeadBytes, acceptedAt: acceptedAt)
@@ -174,9 +178,11 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         memoryWaiter = share.memory.wait(for: demand) { [self] in
             memoryWaiter = nil
             memory.reserveBody(bytes)
-            lastReadAt = loop.now
             if case .body = phase { phase = .body(head, since: loop.now) }
-            loop.scheduler.add(to: share.flow) { [self] in input.isPaused = memoryWaiter != nil }
+            share.scheduleTransfer { [self] in
+                lastReadAt = loop.now
+                input.isPaused = memoryWaiter != nil
+            }
         }
     }
 

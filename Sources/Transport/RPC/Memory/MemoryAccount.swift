@@ -61,6 +61,8 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
     let loop: ServerLoop
     private(set) var usage = MemoryUsage()
     var isEnqueued = false
+    /// Reads and writes of the connection that wait in the ``Scheduler``. The server then holds the connection up, not its client.
+    var scheduledTransfers = 0
     /// By ``Demand``. Most connections never wait, and have none.
     private var queues: [Queue] = []
 
@@ -209,9 +211,9 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
         }
     }
 
-    /// Whether another connection waits for memory of this kind that this one holds.
+    /// Whether another connection waits for memory of this kind that this one holds, while it is up to its client to continue.
     func starvesOthers(of kind: MemoryKind, now: NIODeadline) -> Bool {
-        usage[kind] > 0
+        usage[kind] > 0 && scheduledTransfers == 0
             && (client.starvation.includes(kind, at: now)
                 || loop.memory.pool.starvation.withLock { $0.includes(kind, at: now) })
     }

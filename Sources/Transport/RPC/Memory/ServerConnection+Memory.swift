@@ -61,6 +61,7 @@ extension ServerConnection {
         }
         if isOutputBlocked { return false }
         memory.reportStarvation(now: now)
+        if memory.scheduledTransfers > 0 { return false }
         // The connection works, but its client may have stopped reading some of its streams.
         guard memory.starvesOthers(of: .responses, now: now) || memory.isStarved(of: .responses, now: now) else {
             return false

@@ -240,7 +240,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         }
         if isFlushScheduled { return true }
         isFlushScheduled = true
-        loop.scheduler.add(to: share.flow) { [self] in
+        share.scheduleTransfer { [self] in
             isFlushScheduled = false
             flushOutput(hasTurn: true)
         }
