@@ -26,19 +26,19 @@ import Testing
             let loop = try #require(served.server.rpc.loops.first)
             let pool = try served.onLoop { _ in loop.memory.pool }
             let heldByOthers = pool.limit / 3
-            pool.add(MemoryUsage(responses: heldByOthers))
+            pool.add(MemoryUsage(reads: heldByOthers))
             #expect(served.call(.txn, txn(nesting: 10).encoded) == .ok)
             let large = try served.open(.txn, txn(nesting: 40).encoded)
-            #expect(eventually { pool.starvation.withLock { $0.includes(.responses, at: .now()) } })
+            #expect(eventually { pool.starvation.withLock { $0.includes(.reads, at: .now()) } })
 
             // The loop resumes its waiters in its next task, so the read cannot end before the one after that.
             let charged = try served.onLoop { _ in
-                loop.memory.add(-heldByOthers, as: .responses)
-                return loop.eventLoop.submit { pool.usage.responses }
+                loop.memory.add(-heldByOthers, as: .reads)
+                return loop.eventLoop.submit { pool.usage.reads }
             }
             #expect(try charged.wait() > MemoryShare.largeReadBytes)
             #expect(try large.take(Etcdserverpb_TxnResponse.self).responses.count == 40)
-            #expect(eventually { pool.usage.responses < MemoryShare.largeReadBytes })
+            #expect(eventually { pool.usage.reads < MemoryShare.largeReadBytes })
         }
     }
 

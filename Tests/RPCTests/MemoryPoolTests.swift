@@ -144,6 +144,13 @@ import Testing
         #expect(calls.map(\.code) == [.ok, .ok, .unavailable])
     }
 
+    @Test func aResponseIsChargedAsAWholeUntilItsLastByteIsSent() throws {
+        let server = try connect(window: 49_000)
+        try server.call(1).respond(zeros(50_000))
+        _ = try server.output()
+        #expect(server.usage.responses == 50_005)
+    }
+
     @Test func aWaitForCapacityEndsWithItsCall() throws {
         let server = try connect(window: 0)
         try server.call(1).respond(zeros(900_000))

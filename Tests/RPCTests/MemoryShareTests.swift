@@ -37,10 +37,10 @@ extension MemoryShare {
     }
 
     @Test func largeReadsOfAllClientsStopAtAQuarterOfThePool() {
-        var share = MemoryShare.empty.filled(with: .responses) { $0.allowsLargeRead }.ofOtherClient
-        #expect(share.pool.responses / mebibyte == 24 && !share.allowsLargeRead)
+        var share = MemoryShare.empty.filled(with: .reads) { $0.allowsLargeRead }.ofOtherClient
+        #expect(share.pool.reads / mebibyte == 24 && !share.allowsLargeRead)
         share.pool = MemoryUsage()
-        share.pool.calls = share.limit
+        share.pool.responses = share.limit
         #expect(share.allowsLargeRead)
     }
 

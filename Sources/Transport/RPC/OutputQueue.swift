@@ -37,6 +37,9 @@ struct OutputQueue: ~Copyable {
     /// All bytes in the queue.
     private(set) var count = 0
 
+    /// The bytes that stay in memory. A block is released only with its last byte.
+    var retainedBytes: Int { count + blockOffset + start }
+
     init() {}
 
     deinit {

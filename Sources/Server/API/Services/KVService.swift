@@ -193,7 +193,12 @@ final class KVService {
                 || store.total(key: request.key, rangeEnd: request.rangeEnd).keys <= Self.maxTrialKeys
         else { return false }
         var body = ByteWriter(capacity: 256)
-        let result = try? store.range(RangeQuery(request), maxChunks: 1, reader: context.reader, into: &body)
-        return result != nil && call.hasCapacity(for: ResponseHeader.maxSize + body.count + 16)
+        do {
+            let result = try store.range(RangeQuery(request), maxChunks: 1, reader: context.reader, into: &body)
+            return result != nil && call.hasCapacity(for: ResponseHeader.maxSize + body.count + 16)
+        } catch {
+            // An error is a short response.
+            return true
+        }
     }
 }

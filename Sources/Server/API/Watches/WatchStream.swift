@@ -51,7 +51,12 @@ final class WatchStream: CallHandler, WatcherStream {
     private var isInsideResponse: Bool { sender?.isInsideResponse == true }
     private var takesRequests: Bool { call.isWritable && !isInsideResponse && order.count < RequestOrder.limit }
 
-    func takesEvents() -> Bool { !isInsideResponse && clientTakesData() }
+    /// The next events may be short, as those of a lock are. `offer` checks their real size.
+    func takesEvents() -> Bool { takesEvents(bytes: ServerCall.smallResponseBytes) }
+
+    @inline(__always) private func takesEvents(bytes: Int) -> Bool {
+        !isInsideResponse && call.isWritable && (call.hasCapacity(for: bytes) || clientTakesData())
+    }
 
     /// If it returns false, ``writable(_:)`` follows when the client has read enough.
     @inline(__always) func clientTakesData() -> Bool {
@@ -217,8 +222,7 @@ final class WatchStream: CallHandler, WatcherStream {
     // MARK: Calls from the hub
 
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
-        guard !isInsideResponse, call.isWritable, call.hasCapacity(for: payload.shared.count) || clientTakesData()
-        else { return false }
+        guard takesEvents(bytes: payload.shared.count) else { return false }
         watcher.wasNotifiedSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
             sendFragments(watcher, &head, payload)

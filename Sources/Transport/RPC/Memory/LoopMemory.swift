@@ -35,6 +35,7 @@ final class LoopMemory {
         var usage = pool.usage
         usage.calls += unreported.calls
         usage.bodies += unreported.bodies
+        usage.reads += unreported.reads
         usage.responses += unreported.responses
         usage.subscriptions += unreported.subscriptions
         return usage

@@ -30,7 +30,8 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
 
         var kind: MemoryKind {
             switch self {
-            case .message, .response, .furtherMessage, .largeRead: .responses
+            case .message, .response, .furtherMessage: .responses
+            case .largeRead: .reads
             case .smallBody, .mediumBody, .largeBody: .bodies
             }
         }
@@ -107,6 +108,7 @@ package final class MemoryAccount: MemoryWaiters, @unchecked Sendable {
     func subtract(_ held: MemoryUsage) {
         if held.calls != 0 { add(-held.calls, as: .calls) }
         if held.bodies != 0 { add(-held.bodies, as: .bodies) }
+        if held.reads != 0 { add(-held.reads, as: .reads) }
         if held.responses != 0 { add(-held.responses, as: .responses) }
         if held.subscriptions != 0 { add(-held.subscriptions, as: .subscriptions) }
     }

@@ -8,6 +8,7 @@ package final class MemoryPool: Sendable {
     private let limitBytes: Atomic<Int>
     private let calls = Atomic(0)
     private let bodies = Atomic(0)
+    private let reads = Atomic(0)
     private let responses = Atomic(0)
     private let subscriptions = Atomic(0)
     /// Set while even clients that hold little get no memory.
@@ -29,6 +30,7 @@ package final class MemoryPool: Sendable {
     package var usage: MemoryUsage {
         MemoryUsage(
             calls: calls.load(ordering: .relaxed), bodies: bodies.load(ordering: .relaxed),
+            reads: reads.load(ordering: .relaxed),
             responses: responses.load(ordering: .relaxed), subscriptions: subscriptions.load(ordering: .relaxed))
     }
 
@@ -37,6 +39,7 @@ package final class MemoryPool: Sendable {
     func add(_ change: MemoryUsage) {
         calls.add(change.calls, ordering: .relaxed)
         bodies.add(change.bodies, ordering: .relaxed)
+        reads.add(change.reads, ordering: .relaxed)
         responses.add(change.responses, ordering: .relaxed)
         subscriptions.add(change.subscriptions, ordering: .relaxed)
     }

@@ -69,7 +69,7 @@ struct MemoryShare {
 
     /// Whether a large read may begin. It can hold its memory for a long time, so no client is guaranteed one: with one on each
     /// event loop, a client could fill the pool. But one may begin if only the other kinds fill it, such as the waiting requests.
-    var allowsLargeRead: Bool { pool.responses <= max(free / Self.largeReadDivisor, Self.largeReadBytes) }
+    var allowsLargeRead: Bool { pool.reads <= max(free / Self.largeReadDivisor, 0) }
 
     /// Whether the client may add a subscription. One that does not fit is rejected, because no wait would end. So only
     /// other subscriptions count here: the other kinds give way by back-pressure.

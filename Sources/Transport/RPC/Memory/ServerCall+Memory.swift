@@ -105,7 +105,7 @@ extension ServerCall {
     /// Reserves memory for the response of a write, which cannot wait once the write is applied. Call it only if
     /// ``hasCapacity(for:)``. The response replaces the reservation.
     package func reserveResponse(bytes: Int) {
-        if isOpen { memory.set(.responses, to: output.count + bytes) }
+        if isOpen { memory.set(.responses, to: output.retainedBytes + bytes) }
     }
 
     /// A reservation is an estimate, so it covers a response of up to twice its size.
@@ -128,9 +128,10 @@ extension ServerCall {
             && !account.hasCapacity(for: .furtherMessage)
     }
 
-    /// Charges the unsent bytes.
+    /// Charges the queued output, in place of all reservations for it.
     func chargeOutput() {
-        memory.set(.responses, to: output.count + (partialResponse?.heldBytes ?? 0))
+        memory.set(.responses, to: output.retainedBytes + (partialResponse?.heldBytes ?? 0))
+        memory.set(.reads, to: 0)
         // A stream that has caught up no longer waits among those that are behind.
         if output.count == 0, memoryWaiter?.demand == .furtherMessage, let resume = stopWaiting() {
             wait(for: .message, then: resume)
@@ -142,7 +143,11 @@ extension ServerCall {
     /// Reserves what a read needs to prepare its response, which then replaces the reservation. Returns false if it must wait.
     package func reserveWorkingMemory(bytes: Int) -> Bool {
         if isOpen, memory.account?.hasCapacity(for: demand(workingBytes: bytes)) == false { return false }
-        if bytes > 0 { reserveResponse(bytes: bytes) }
+        if bytes > MemoryShare.largeReadBytes {
+            memory.set(.reads, to: bytes)
+        } else if bytes > 0 {
+            reserveResponse(bytes: bytes)
+        }
         return true
     }
 
