@@ -57,6 +57,7 @@ extension Replica {
         precondition(
             entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
             "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")
+        backend.schedule.logGrew(bytes: entry.data.count)
         proposals.willApply(term: entry.term)
         switch entry.kind {
         case .normal:

@@ -65,9 +65,9 @@ extension Replica {
         if let records = pending.records { machine.store.release(records) }
         report(backend.schedule.committed(now: now))
         let applied = WALSnapshot(index: pending.appliedIndex, term: pending.appliedTerm)
-        if let release = backend.schedule.releaseLog(through: applied, commitIndex: raft.commitIndex) {
-            effects.release = release
-        }
+        let release = backend.schedule.releaseLog(
+            through: applied, commitIndex: raft.commitIndex, compactedIndex: raft.log.snapshotIndex)
+        if let release { effects.release = release }
     }
 
     private func report(_ completion: BackendSchedule.Completion) {

@@ -32,6 +32,8 @@ package struct ReplicaConfiguration: Sendable {
     package var snapshotCount: UInt64 = 10_000
     /// Entries kept in the log before the released index (`snapshot-catchup-entries`).
     package var catchUpEntries: UInt64 = 5_000
+    /// Log segments are also released after this many bytes of applied entries, however few the entries are.
+    package var maxLogGrowthBytes = 32 << 20
     /// Requests waiting for their entry, for a leader or for the leader's response; further ones are rejected
     /// (`limits.pending-proposals`).
     package var maxPendingProposals = 50_000

@@ -137,6 +137,8 @@ package struct Recovered {
         replica = try Self.makeReplica(
             machine, wal: wal, kept: kept, hasTornTail: tornTail != nil, peerInfo: peerInfo, membership: membership,
             isStateLost: isStateLost, options: options)
+        // The full segments of earlier runs count too, or a member that restarts often would never release them.
+        replica.backend.schedule.logGrew(bytes: (wal.segmentCount - 1) * options.wal.segmentBytes)
         if isStateLost {
             let reason = "it is missing, or older than the start of the log"
             replica.handle(.damaged(.file(options.damage ?? reason)), now: options.now)

@@ -37,6 +37,8 @@ struct BackendSchedule {
     private var nextCommit: Instant = .distantPast
     /// The backend holds everything up to this index.
     private(set) var releasedIndex: LogIndex
+    /// The growth of the log on disk since it was last cut back to the log in memory.
+    private var logGrowthBytes = 0
 
     private(set) var isCompacting: Bool
     private var compaction: Compaction?
@@ -151,11 +153,25 @@ struct BackendSchedule {
         isCommittingDeletions = false
     }
 
+    mutating func logGrew(bytes: Int) { logGrowthBytes &+= bytes }
+
     /// What the log may delete now that the backend holds `applied`; nil if the last release is too recent.
-    mutating func releaseLog(through applied: WALSnapshot, commitIndex: LogIndex) -> LogRelease? {
-        guard applied.index >= releasedIndex &+ configuration.snapshotCount else { return nil }
+    ///
+    /// A number of entries does not limit their bytes. So after `maxLogGrowthBytes`, the log on disk is cut back to the log
+    /// in memory. That one has a limit in bytes, and holds everything that followers and the archive can still get.
+    ///
+    /// - Parameter compactedIndex: the entry before the first one in memory. It stays, because recovery needs its term.
+    mutating func releaseLog(
+        through applied: WALSnapshot, commitIndex: LogIndex, compactedIndex: LogIndex
+    ) -> LogRelease? {
+        let isTooLarge = logGrowthBytes >= configuration.maxLogGrowthBytes
+        guard isTooLarge || applied.index >= releasedIndex &+ configuration.snapshotCount else { return nil }
         releasedIndex = applied.index
-        let keepFrom = applied.index > configuration.catchUpEntries ? applied.index - configuration.catchUpEntries : 1
+        var keepFrom = applied.index > configuration.catchUpEntries ? applied.index - configuration.catchUpEntries : 1
+        if isTooLarge {
+            logGrowthBytes = 0
+            keepFrom = max(keepFrom, min(compactedIndex, applied.index))
+        }
         return LogRelease(applied: applied, keepFrom: keepFrom, commit: commitIndex)
     }
 
