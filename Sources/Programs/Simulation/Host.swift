@@ -126,6 +126,7 @@ extension Simulation {
         replica.compactionBatch = knobs.compactionBatch
         replica.snapshotCount = knobs.snapshotCount
         replica.catchUpEntries = UInt64(knobs.catchUpEntries)
+        replica.maxLogGrowthBytes = knobs.segmentBytes
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
         replica.historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
         replica.wallClockOffset = .microseconds(wallClockMicroseconds - now / microsecond)
