@@ -19,6 +19,8 @@ final class ClusterMember {
     var replica: Replica?
     var wal: WAL?
     var incarnations: IncarnationStore?
+    /// The batches that a stalled disk has not confirmed; nil while the disk works.
+    var stalledBatches: [UInt64]?
 
     init(_ member: SimulatedMember) { self.member = member }
 }
@@ -106,6 +108,16 @@ final class Cluster {
         members[id]?.wal = nil
         var random = SimulationRandom(seed: 1)
         members[id]?.member.disk.crash(losesPower: true, keepPerMille: 0, random: &random)
+    }
+
+    func stallDisks(of some: [MemberID]) {
+        for id in some { members[id]?.stalledBatches = [] }
+    }
+
+    func resumeDisks(of some: [MemberID]) throws {
+        for id in some {
+            if let last = members[id]?.stalledBatches.take()?.last { try give(.persisted(sequence: last), to: id) }
+        }
     }
 
     func replica(_ id: MemberID) throws -> Replica { try #require(members[id]?.replica) }
@@ -197,7 +209,8 @@ final class Cluster {
         if let batch = effects.persist {
             try wal.append(batch)
             try wal.flush()
-            replica.handle(.persisted(sequence: batch.sequence), now: now)
+            entry.stalledBatches?.append(batch.sequence)
+            if entry.stalledBatches == nil { replica.handle(.persisted(sequence: batch.sequence), now: now) }
         }
         for pending in effects.responses { pending.deliver() }
         if let commit = effects.commit {

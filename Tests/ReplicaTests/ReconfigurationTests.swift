@@ -156,9 +156,8 @@ import Testing
     @Test(arguments: [1, 3]) func aLeaderWhoseDiskStallsResignsIfOthersCanLead(members: Int) throws {
         let cluster = try Cluster.led(members)
         let replica = try cluster.replica(1)
-        cluster.loseAppends()
-        replica.handle(.propose(Proposal(entry: putEntry(ofBytes: 10), waiter: nil)), now: cluster.now)
-        #expect(replica.takeEffects(now: cluster.now).persist != nil)
+        cluster.stallDisks(of: [1])
+        try cluster.put("a", by: 1)
         try cluster.pass(ticks: 10)
         #expect(replica.role == .leader)
 
@@ -168,6 +167,41 @@ import Testing
             MemberName(id: 1, name: "m1"), term: replica.term, .diskStalled(.milliseconds(1100)))
         #expect(replica.takeEffects(now: later).logEvents == (members == 1 ? [] : [lost]))
         #expect(replica.statistics.stallResignations == (members == 1 ? 0 : 1))
+    }
+
+    @Test func aLeaderStaysIfAllDisksAreSlow() throws {
+        let cluster = try Cluster.led()
+        let term = try cluster.replica(1).term
+        cluster.stallDisks(of: cluster.ids)
+        let put = try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 12)
+        try cluster.resumeDisks(of: [2, 3])
+        try cluster.pass(ticks: 12)
+        try cluster.resumeDisks(of: [1])
+        #expect(try put.wasApplied && cluster.replica(1).term == term)
+    }
+
+    @Test func aLeaderResignsWhenItsDiskTakesFourTimesAsLongAsTheOthers() throws {
+        let cluster = try Cluster.led()
+        cluster.stallDisks(of: cluster.ids)
+        try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 9)
+        try cluster.resumeDisks(of: [2, 3])
+        try cluster.pass(ticks: 31)
+        #expect(try cluster.replica(1).role == .leader)
+        try cluster.pass(ticks: 1)
+        #expect(try cluster.replica(2).role == .leader)
+    }
+
+    @Test(arguments: [false, true]) func aStalledLeaderHandsOverOnlyToAMemberThatIsAhead(isAhead: Bool) throws {
+        let cluster = try Cluster.led()
+        let leader = try cluster.replica(1)
+        cluster.stallDisks(of: isAhead ? [1, 2] : [1, 2, 3])
+        try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 70)
+        #expect(leader.role == .leader)
+        try cluster.pass(ticks: 1)
+        #expect(leader.role == (isAhead ? .follower : .leader) && leader.raft.transferTarget == nil)
     }
 }
 

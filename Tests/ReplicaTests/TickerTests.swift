@@ -19,8 +19,8 @@ import Testing
     }
 
     @Test mutating func theOldestBatchShowsHowLongTheDiskTakes() {
-        ticker.beginPersisting(1, now: .second(1))
-        ticker.beginPersisting(2, now: .second(2))
+        ticker.beginPersisting(1, lastIndex: nil, now: .second(1))
+        ticker.beginPersisting(2, lastIndex: nil, now: .second(2))
         #expect(ticker.persistingSince == .second(1))
         ticker.persisted(through: 1)
         #expect(ticker.persistingSince == .second(2))
@@ -29,7 +29,7 @@ import Testing
     }
 
     @Test mutating func aLongPauseDoesNotCountAgainstTheDisk() {
-        ticker.beginPersisting(1, now: .second(1))
+        ticker.beginPersisting(1, lastIndex: nil, now: .second(1))
         _ = ticker.tick(now: .second(1.5))
         #expect(ticker.persistingSince == .second(1))
         _ = ticker.tick(now: .second(2.001))

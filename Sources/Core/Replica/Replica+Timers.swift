@@ -45,15 +45,17 @@ extension Replica {
         if let stopDeadline, now >= stopDeadline { effects.isStopped = true }
     }
 
-    /// Resigns when the disk stalls. The followers can still write, but a leader that cannot would stop them.
+    /// Resigns when the disk stalls and a quorum has better ones. If all disks are slow, a successor would be no faster, and its
+    /// election might never end, because votes need syncs too.
     private func giveUpOverStalledDisk(_ now: Instant) {
-        // If only the backend hangs, this member could win the next election too.
-        if raft.role == .leader, isStalled, raft.transferTarget == nil, let target = raft.bestTransferTarget {
-            try? raft.transferLeadership(to: target)
+        guard raft.role == .leader else { return }
+        // A leader that serves nobody needs only one better member. If only its backend hangs, it could win an election again.
+        if isStalled, raft.transferTarget == nil, let target = raft.bestTransferTarget {
+            let isAhead = raft.progress.contains { $0.id == target && $0.match > raft.log.stableIndex }
+            if isAhead || backend.schedule.isBacklogFull { try? raft.transferLeadership(to: target) }
         }
-        guard raft.role == .leader, raft.confState.voters.count > 1,
-            let since = ticker.persistingSince, now - since > configuration.electionTimeout
-        else { return }
+        ticker.committed(through: raft.commitIndex)
+        guard ticker.isDiskSlowerThanQuorum, let since = ticker.persistingSince else { return }
         statistics.stallResignations &+= 1
         leadership.stalled = now - since
         raft.resign()

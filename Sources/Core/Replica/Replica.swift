@@ -244,8 +244,9 @@ package final class Replica {
             }
         }
         if let batch = ready.persist {
-            ticker.beginPersisting(batch.sequence, now: now)
-            if raft.role == .leader, let last = batch.entries.last { leaderState.pace.handedOut(last.index, now: now) }
+            let lastIndex = raft.role == .leader ? batch.entries.last?.index : nil
+            ticker.beginPersisting(batch.sequence, lastIndex: lastIndex, now: now)
+            if let lastIndex { leaderState.pace.handedOut(lastIndex, now: now) }
             if let snapshot = batch.snapshot { backend.markerHandedOut(snapshot, sequence: batch.sequence) }
             effects.persist = batch
         }
