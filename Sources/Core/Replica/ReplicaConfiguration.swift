@@ -71,7 +71,8 @@ package struct ReplicaConfiguration: Sendable {
     /// How long a new initial member waits for the other members' Hello messages; 0: until all have
     /// arrived (`cluster.founding-wait`).
     package var bootstrapWait: Duration = .zero
-    /// The same limit once a member of the running cluster has admitted it, if the other limit is 0.
+    /// The same limit once a member of the running cluster has admitted it, or it has met a majority that was restored from
+    /// its backup. It applies if the other limit is 0.
     package var joinWait: Duration = .seconds(10)
     /// The wanted members at the start; nil if the operator changes the membership (`cluster.size`).
     package var wantedMembers: WantedMembers?

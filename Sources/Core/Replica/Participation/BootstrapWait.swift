@@ -3,6 +3,9 @@
 // members have sent it their Hello. By default only a member of the running cluster can shorten this wait, because a
 // majority of empty members would otherwise begin an empty cluster. A member that was added as a voter waits too.
 // A member that was added as a learner need not wait, because commits do not depend on its acknowledgements.
+//
+// A majority that was restored from one backup has the data that the operator wants. It waits only long enough to notice
+// a member of the old cluster that still runs.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -24,6 +27,8 @@ struct BootstrapWait {
     private var hasMetCluster: Bool
     /// An awaited member that takes part in another cluster.
     private var stranger: MemberID?
+    /// How many more peers with this member's backup would complete a majority.
+    private var missingRestoredPeers: Int
     /// Whether the operator has been told of the wait.
     private(set) var isReported = false
     private let configuration: ReplicaConfiguration
@@ -32,23 +37,28 @@ struct BootstrapWait {
         self.awaited = awaited
         self.hasMetCluster = hasMetCluster
         self.configuration = configuration
+        missingRestoredPeers = (awaited.count + 1) / 2
         since = now
     }
 
-    mutating func met(_ peer: MemberID, isWaiting: Bool, now: Instant) {
+    /// - Parameter hasSameBackup: whether both members were restored from one backup.
+    mutating func met(_ peer: MemberID, isWaiting: Bool, hasSameBackup: Bool, now: Instant) {
+        let wasUnlimited = configuration.bootstrapWait == .zero && limit == .zero
         if stranger == peer { stranger = nil }
-        if !isWaiting, !hasMetCluster {
-            hasMetCluster = true
-            if configuration.bootstrapWait == .zero { since = now }
-        }
+        if !isWaiting { hasMetCluster = true }
+        if hasSameBackup, awaited.contains(peer) { missingRestoredPeers -= 1 }
+        if wasUnlimited, limit > .zero { since = now }
         awaited.removeAll { $0 == peer }
     }
 
     /// The list of initial members has probably grown, and the stranger has the data.
     ///
     /// - Returns: whether this is news.
-    mutating func metInOtherCluster(_ peer: MemberID) -> Bool {
-        guard awaited.contains(peer), stranger == nil else { return false }
+    mutating func metInOtherCluster(_ peer: MemberID, now: Instant) -> Bool {
+        guard awaited.contains(peer) else { return false }
+        // The stranger responds to each attempt to connect, so a restored majority waits until it has stopped.
+        if isRestoredMajority, !hasMetCluster { since = now }
+        guard stranger == nil else { return false }
         stranger = peer
         return true
     }
@@ -61,10 +71,12 @@ struct BootstrapWait {
         return .report(limit: limit)
     }
 
+    private var isRestoredMajority: Bool { missingRestoredPeers <= 0 }
+
     /// Zero for no limit.
     private var limit: Duration {
         let configured = configuration.bootstrapWait
-        guard hasMetCluster else { return stranger == nil ? configured : .zero }
-        return configured > .zero ? configured : configuration.joinWait
+        if configured > .zero { return hasMetCluster || stranger == nil ? configured : .zero }
+        return hasMetCluster || isRestoredMajority ? configuration.joinWait : .zero
     }
 }

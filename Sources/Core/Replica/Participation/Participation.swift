@@ -125,7 +125,7 @@ struct Participation {
             }
         }
         if hello.isOfOtherCluster {
-            if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer) == true {
+            if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer, now: now) == true {
                 decision.warnings.append(
                     """
                     \(view.describe(hello.peer)) already belongs to another cluster, so this member does not begin a new one. \
@@ -193,7 +193,8 @@ struct Participation {
         // A joining member hears from the others before it knows that they are members.
         if reported.count >= IncarnationTable.maxEntries { reported = reported.filter { view.member($0.key) != nil } }
         reported[hello.peer] = theirs
-        wait?.met(hello.peer, isWaiting: theirs.isWaiting, now: now)
+        let hasSameBackup = peerInfo.lineage?.identity.cause == .restore && theirs.lineage == peerInfo.lineage
+        wait?.met(hello.peer, isWaiting: theirs.isWaiting, hasSameBackup: hasSameBackup, now: now)
         // A peer records only a directory that has ended its wait, so a restart before the first vote needs no second one.
         let hasWaitedBefore = isWaiting && theirs.incarnations[view.id] == peerInfo.incarnation
         if wait?.awaited.isEmpty == true || hasWaitedBefore { endWait(view, &decision) }
