@@ -55,8 +55,8 @@ extension BackendThread {
         _ file: String, keepingOldAs keptPath: String? = nil, _ store: MVCCConfiguration,
         _ done: @escaping @Sendable (InstalledSnapshot) -> Void
     ) {
-        // Reading a million records takes a second of CPU time, so this runs at low priority.
-        OwnedThread(name: "install", nice: OwnedThread.bulkNice) { [self] in
+        // Normal priority: the member applies nothing until this has ended.
+        OwnedThread(name: "install") { [self] in
             do {
                 if let keptPath { try Backend.setAside(directory: backend.path, as: keptPath) }
                 let replacement = try backend.replace(withFile: file, isVerified: true)
