@@ -234,6 +234,16 @@ import Testing
         #expect(try leader.serving == .stalled && leader.role == .follower && cluster.put("b", by: 2).wasApplied)
     }
 
+    @Test func aSlowStartDoesNotAdviseToForceANewCluster() throws {
+        let cluster = try Cluster.led()
+        for id in cluster.ids { cluster.crash(id) }
+        try cluster.start(1)
+        try cluster.give(.unreachable(2), to: 1)
+        try cluster.give(.unreachable(3), to: 1)
+        try cluster.pass(ticks: 120, for: [])
+        #expect(try cluster.ticks { try cluster.replica(1).advice?.contains("--force-new-cluster") == true } == 31)
+    }
+
     @Test func aClusterThatWaitsForAMigrationTakesNoWriteFromAnybody() throws {
         let cluster = try Cluster.led { $0.replica.awaitsMigration = true }
         #expect(try cluster.put("a", by: 2).rejection == .stopped)

@@ -134,7 +134,8 @@ extension Replica {
 
     private var hasLostQuorum: Bool {
         guard raft.leader == nil, !raft.confState.voters.isEmpty, !participation.isWaiting else { return false }
-        return ticker.lastTick > leadership.leaderlessSince + configuration.electionTimeout * Self.lostQuorumTimeouts
+        let waited = configuration.tickInterval * leadership.leaderlessTicks
+        return waited > configuration.electionTimeout * Self.lostQuorumTimeouts
             && connectedVoters <= raft.confState.voters.count / 2
     }
 

@@ -19,6 +19,7 @@ extension Replica {
     private func runTimers(after pause: Duration, now: Instant) {
         if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
+        leadership.tick()
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {

@@ -8,7 +8,9 @@ struct Leadership {
     private var leader: MemberID?
     private var term: Term = 0
     /// When the last leader was lost, or the process began.
-    private(set) var leaderlessSince: Instant
+    private var leaderlessSince: Instant
+    /// The ticks since then. Unlike the clock, they omit recovery and pauses, during which this member could reach nobody.
+    private(set) var leaderlessTicks = 0
     /// The member whose message raised the term, and the member to which this leader was then transferring leadership.
     private var termRaised: (by: MemberID, target: MemberID?)?
     /// When the leader was last heard. Saved before its connection was lost.
@@ -17,6 +19,10 @@ struct Leadership {
     var stalled: Duration?
 
     init(now: Instant) { leaderlessSince = now }
+
+    mutating func tick() {
+        if leader == nil { leaderlessTicks += 1 }
+    }
 
     /// Whether this counts as a change of leader. As in etcd, it does when the same one returns after a time without any.
     func isChange(to new: MemberID?) -> Bool { new != nil && new != leader }
@@ -37,6 +43,7 @@ struct Leadership {
     ) -> [NodeLogEvent] {
         defer {
             if leader != nil, soft.leader == nil { leaderlessSince = now }
+            if soft.leader != nil { leaderlessTicks = 0 }
             if soft.leader != leader { heardAt = nil }
             leader = soft.leader
             term = soft.term
