@@ -4,4 +4,8 @@
 
 #include <lmdb.h>
 
+#if MDB_VERSION_MAJOR != 0 || MDB_VERSION_MINOR != 9
+#error "Moonraft needs LMDB 0.9. Later versions have another file format."
+#endif
+
 #endif

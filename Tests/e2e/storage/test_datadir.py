@@ -43,6 +43,20 @@ def used(path):
     return len(content.rstrip(b"\x00"))
 
 
+def test_a_newer_lmdb_is_not_taken_for_damage(tmp_path, binary):
+    source, library = tmp_path / "version.c", tmp_path / "version.so"
+    source.write_text('char *mdb_version(int *major, int *minor, int *patch) { *major = 1; *minor = *patch = 0; return ""; }')
+    run(["cc", "-shared", "-fPIC", "-o", library, source])
+    member, known = filled(tmp_path, 3)
+    ended = subprocess.run(member.command(), env={**os.environ, "LD_PRELOAD": str(library)}, capture_output=True, text=True, timeout=60)
+    assert ended.returncode != 0 and "has LMDB 1.0.0" in ended.stderr and "damaged" not in ended.stderr
+    member.start()
+    try:
+        check(member, known)
+    finally:
+        member.stop()
+
+
 # -- Access
 
 

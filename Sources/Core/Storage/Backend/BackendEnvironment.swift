@@ -40,6 +40,7 @@ final class BackendEnvironment: @unchecked Sendable {
     private(set) var alignedPageBytes = 0
 
     init(path: String, configuration: BackendConfiguration) throws(BackendError) {
+        try checkLibraryVersion(toOpen: path)
         self.path = path
         mapBytes = configuration.mapBytes
         maxReaders = configuration.maxReaders
@@ -327,4 +328,16 @@ extension MDB_val {
     var bytes: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: mv_data, count: mv_size)
     }
+}
+
+/// LMDB 1.0 has another file format. It would call our files invalid, and our checks of pages would call its files damaged.
+private func checkLibraryVersion(toOpen path: String) throws(BackendError) {
+    var major: Int32 = 0
+    var minor: Int32 = 0
+    var patch: Int32 = 0
+    mdb_version(&major, &minor, &patch)
+    if major == MDB_VERSION_MAJOR, minor == MDB_VERSION_MINOR { return }
+    throw .failed(
+        operation: "open", path: path, code: MDB_VERSION_MISMATCH,
+        text: "this system has LMDB \(major).\(minor).\(patch), which has another file format; install LMDB 0.9")
 }
