@@ -31,7 +31,7 @@ import Testing
         #expect(try cluster.propose(Command.beginHistory(id: 1, time: 1), by: 1).rejection == .notCapable)
         try meet(3)
         try cluster.pass(ticks: 3)
-        #expect(try levels() == [.version06, .version06, .version06])
+        #expect(try levels() == [.newest, .newest, .newest])
     }
 
     @Test func oneMemberHoldsTheLevelBack() throws {

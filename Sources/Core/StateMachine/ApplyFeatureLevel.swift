@@ -10,7 +10,7 @@ extension StateMachine {
         // No cluster is raised to the oldest level.
         case .version05: break
         // The level only permits new commands and fields. The state of an upgraded cluster is valid as it is.
-        case .version06: break
+        case .version06, .version07: break
         }
     }
 

@@ -18,6 +18,8 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it. Databases
     /// can have compressed records. Entries can have a time.
     case version06 = 33
+    /// The entry that begins a restored lineage names its revision.
+    case version07 = 34
 
     package static let oldest = allCases[0]
     /// The highest level that this release supports.
@@ -28,6 +30,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
         switch self {
         case .version05: "0.5"
         case .version06: "0.6"
+        case .version07: "0.7"
         }
     }
 
