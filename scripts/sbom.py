@@ -4,7 +4,7 @@
     sbom.py VERSION PROGRAM...
 
 It lists every Swift package that the build has resolved, the Swift runtime, the C libraries of which these contain a copy, the
-chart library of the console, and the Debian package of every library that the programs load.
+chart library of the console, LMDB, and the Debian package of every library that the programs load.
 Swift packages that only tests use are listed too.
 """
 
@@ -23,7 +23,7 @@ from packageurl import PackageURL
 
 ROOT = Path(__file__).resolve().parent.parent
 #: Debian packages of which the programs contain a copy.
-EMBEDDED = ["libjs-dygraphs"]
+EMBEDDED = ["libjs-dygraphs", "liblmdb0"]
 
 
 def output(*command):
@@ -66,7 +66,7 @@ def owner(path):
 
 def debian_packages(programs):
     libraries = set(re.findall(r"(/\S+) \(0x", output("ldd", *programs)))
-    names = sorted({owner(path) for path in libraries}) + EMBEDDED
+    names = sorted({owner(path) for path in libraries}.union(EMBEDDED))
     for line in output("dpkg-query", "--show", "--showformat", "${Package} ${Version} ${Architecture}\n", *names).splitlines():
         name, version, architecture = line.split()
         yield library(PackageURL("deb", "debian", name, version, {"arch": architecture}))
