@@ -47,6 +47,25 @@ import Testing
         return (path, try backend.hash())
     }
 
+    /// LMDB never writes the pages of a value that one commit both adds and deletes.
+    @Test func aCopyThatLacksOnlyFreePagesIsNotCutShort() throws {
+        let backend = try Backend(path: temporary.path + "/db", configuration: BackendConfiguration(mapBytes: 64 << 20))
+        let value = UnsafeMutableRawBufferPointer.allocate(byteCount: 100_000, alignment: 1)
+        defer { value.deallocate() }
+        value.initializeMemory(as: UInt8.self, repeating: 1)
+        for length in [1, 1, 1, 1, value.count] {
+            try backend.update { transaction throws(BackendError) in
+                try RevisionKey(main: 1, sub: 0).withBytes { key throws(BackendError) in
+                    try transaction.put(.lease, key: key, value: UnsafeRawBufferPointer(rebasing: value[..<length]))
+                    _ = try transaction.delete(.lease, key: key)
+                }
+            }
+        }
+        let path = backend.path + "/data.mdb"
+        try #require(try Data(contentsOf: URL(filePath: path)).count < backend.sizes().allocatedBytes)
+        #expect(try walk(path).hash == backend.hash())
+    }
+
     private func walk(_ path: String, byteCount: UInt64? = nil) throws -> (hash: UInt32, entries: Int) {
         let disk = PosixDisk()
         let file = try disk.open(path, .read)

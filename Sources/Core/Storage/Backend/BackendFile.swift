@@ -72,8 +72,8 @@ package struct BackendFile {
     ///
     /// - Parameters:
     ///   - byteCount: length of the data. Bytes after it are ignored.
-    ///   - isLive: whether this is a backend's own file, not a copy. Such a file may be missing free pages at its
-    ///     end, and may end within a page if a crash interrupted a write that nothing refers to.
+    ///   - isLive: whether this is a backend's own file, not a copy. Such a file may
+    ///     end within a page if a crash interrupted a write that nothing refers to.
     package init(
         disk: any Disk, file: DiskFile, byteCount: UInt64, isLive: Bool = false
     ) throws(BackendFileError) {
@@ -109,10 +109,9 @@ package struct BackendFile {
         free = Database(meta, at: 16 + 24)
         main = Database(meta, at: 16 + 72)
         lastPage = meta.u64(16 + 120)
-        guard lastPage >= 1, isLive || lastPage < filePages else {
-            throw BackendFileError(
-                "file", "is cut short: \(byteCount) bytes, but the last page is page \(lastPage)")
-        }
+        // LMDB does not write a page that one commit has both used and freed, so the file may end before its last page.
+        // The walk checks that the missing pages are free.
+        guard lastPage >= 1 else { throw BackendFileError("file", "names page 0 as its last page") }
     }
 
     /// Visits every page that is in use or on the free list. Yields the key-value pairs of all buckets: buckets in the
