@@ -50,7 +50,8 @@ extension BackendThread {
                 let start = Instant.now
                 status.backend.defragmentedBytes.store(0, ordering: .relaxed)
                 status.backend.isDefragmenting.store(true, ordering: .relaxed)
-                let thread = OwnedThread(name: "defragment", nice: OwnedThread.bulkNice) { [self] in
+                // A snapshot and a stop wait for this thread, so it has normal priority.
+                let thread = OwnedThread(name: "defragment") { [self] in
                     let failure = copyRecords(rebuild, directory)
                     performWithoutLimit { [self] _ in
                         let outcome = finish(rebuild, failure)

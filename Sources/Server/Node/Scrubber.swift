@@ -10,7 +10,7 @@ import MoonraftStorage
 import MoonraftThreads
 import Synchronization
 
-/// One thread of low priority that reads the whole file again and again.
+/// One thread that reads the whole file again and again. It has normal priority, because a shrink waits for it.
 final class Scrubber: Sendable {
     private enum Signal: Sendable {
         /// Verify everything now, as fast as the log allows.
@@ -54,7 +54,7 @@ final class Scrubber: Sendable {
     }
 
     func start() {
-        thread.withLock { $0 = OwnedThread(name: "scrub", nice: OwnedThread.bulkNice) { [self] in run() } }
+        thread.withLock { $0 = OwnedThread(name: "scrub") { [self] in run() } }
     }
 
     /// Verifies the file at once, because something suggests that it is damaged. Any thread.
