@@ -3,8 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# The last commit of 0.5.0.
-commit=d0b777e59d44a4270be24dfbc12db240f925eab7
+# The last commit of 0.6.0.
+commit=0c48a880cdfe7af3bc950f8dc5965bedabe7e9ad
 previous="$PWD/.build-previous/$commit"
 
 if [ ! -x "$previous/bin/moonraft" ]; then

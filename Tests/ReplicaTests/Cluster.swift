@@ -36,6 +36,8 @@ final class Cluster {
     private(set) var sent: [PeerMessage] = []
     /// Decides which messages arrive.
     var passes: (PeerMessage) -> Bool = { _ in true }
+    /// Whether deep comparisons end. Their result then depends only on the running hashes.
+    var hashesHistories = false
     private(set) var snapshots: [(from: MemberID, request: SnapshotRequest)] = []
     /// The log events that each member reported for its operator, in order.
     var logEvents: [MemberID: [NodeLogEvent]] = [:]
@@ -222,6 +224,7 @@ final class Cluster {
             entry.member.backend.state = file.state
             replica.handle(.snapshotInstalled(InstalledSnapshot(state: file.state)), now: now)
         }
+        if hashesHistories, let job = effects.hashHistory { replica.handle(.historyHashed(job, hash: 0), now: now) }
         if let release = effects.release { try wal.release(release) }
         for request in effects.snapshots { snapshots.append((id, request)) }
         pace = effects.snapshotPace ?? pace

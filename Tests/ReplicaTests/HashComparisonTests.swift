@@ -8,18 +8,28 @@ import Testing
 @Suite struct HashComparisonTests {
 
     /// Member N reports the hash at position N - 1. Each member is its own origin unless `origins` says otherwise.
-    private func verdict(_ hashes: [UInt64], origins: [MemberID]? = nil, voters: [MemberID] = [1, 2, 3]) -> HashVerdict
-    {
+    private func verdict(
+        _ hashes: [UInt64], origins: [MemberID]? = nil, voters: [MemberID] = [1, 2, 3], current: [MemberID]? = nil
+    ) -> HashVerdict {
         let reports = hashes.enumerated().map { position, hash in
             let member = MemberID(UInt64(position + 1))
             return (member: member, report: HashReport(round: 1, hash: hash, origin: origins?[position] ?? member))
         }
-        return HashVerdict(reports, voters: voters)
+        return HashVerdict(reports, voters: voters, expected: current ?? voters)
     }
 
     @Test func equalHashesAndTooFewReportsProveNothing() {
         #expect(verdict([7, 7, 7]) == .open)
         #expect(verdict([7, 8]) == .open)
+    }
+
+    @Test func twoVotersThatDifferDoNotWaitForOneThatIsDown() {
+        #expect(verdict([7, 8], current: [1, 2]) == .unclear)
+        #expect(verdict([7, 7], current: [1, 2]) == .open)
+    }
+
+    @Test func aLearnerThatDiffersRaisesNoAlarmWhileAVoterIsDown() {
+        #expect(verdict([7, 7, 8], origins: [1, 1, 3], voters: [1, 2, 4], current: [1, 2, 3]) == .open)
     }
 
     @Test func twoIndependentCopiesOutvoteTheThird() {
@@ -81,6 +91,15 @@ import Testing
         let deep = try leader.round(origins: [1, 1, 3])
         #expect(deep.depth == .history && deep.agreedRound == first.round)
         #expect(try leader.round().agreedRound == deep.round)
+    }
+
+    @Test(arguments: [([1, 2, 3], true), ([1, 1, 1], false)] as [([MemberID], Bool)])
+    func onlyIndependentCopiesEndADispute(origins: [MemberID], ends: Bool) throws {
+        var leader = Leader()
+        leader.situation.isDisputed = true
+        #expect(try leader.round(origins: origins).depth == .history)
+        #expect(leader.comparison.takeSettlement() == ends)
+        #expect(try leader.round(origins: origins).agreedRound == 0)
     }
 
     @Test func filesCountAsVerifiedOnlyIfAMajorityAgreesAndNobodyDiffers() throws {

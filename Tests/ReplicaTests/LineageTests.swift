@@ -125,18 +125,6 @@ import Testing
         #expect(isCopy(as: member("b", "http://b"), isAlone: true, listed: [.init(name: "a", peerURLs: ["http://a"])]))
     }
 
-    @Test func aLaterRestoreBeginsAboveAnEarlierOneWhateverItsBackup() {
-        let time: UInt64 = 1_800_000_000_000_000
-        let first = RestoredRevision.after(500, at: time)
-        let second = RestoredRevision.after(first + 20, at: time + 60_000_000)
-        let third = RestoredRevision.after(100, at: time + 120_000_000)
-        #expect(first + 1_000_000 < second && second + 1_000_000 < third && third < RestoredRevision.limit)
-    }
-
-    @Test(arguments: [5_000_000, .max] as [UInt64]) func aWrongClockStillRaisesTheRevision(time: UInt64) {
-        #expect(RestoredRevision.after(500, at: time) == 1_000_000_500)
-    }
-
     // MARK: Replicas
 
     @Test func theFirstLeaderGivesTheLineageItsID() throws {

@@ -224,6 +224,49 @@ import Testing
         #expect(try !cluster.replica(1).isRepairing && !cluster.replica(2).isRepairing)
     }
 
+    @Test(arguments: [1, 2] as [MemberID])
+    func twoMembersThatDifferRaiseTheAlarmUntilTheThirdHasDecided(wrong: MemberID) throws {
+        let cluster = try cluster()
+        try cluster.dispute(wrong: wrong)
+        try cluster.start(3)
+        try cluster.exchangeHellos()
+        #expect(try cluster.ticks { cluster.members[wrong]?.replica?.isRepairing == true } != nil)
+        try cluster.expectRepair(of: wrong)
+        try cluster.pass(ticks: 30)
+        try cluster.put("b", by: 3)
+        for id in cluster.ids {
+            #expect(try cluster.replica(id).machine.alarms.isEmpty)
+            #expect(try cluster.version(of: "stray", at: id) == 0 && cluster.version(of: "b", at: id) == 1)
+        }
+    }
+
+    @Test func noSnapshotReplacesACopyThatIsInDispute() throws {
+        let cluster = try cluster { options in
+            options.raft.maxRetainedEntries = 20
+            options.raft.maxCatchUpEntries = 20
+        }
+        try cluster.dispute(wrong: 1)
+        for _ in 0..<100 {
+            try cluster.put("rejected", by: 1)
+            try cluster.pass(ticks: 1)
+        }
+        try cluster.start(3)
+        try cluster.pass(ticks: 30)
+        #expect(try cluster.replica(3).lastIndex < cluster.replica(1).raft.log.firstIndex)
+        #expect(cluster.snapshots.isEmpty)
+
+        try cluster.propose(Command.alarm(.deactivate, member: 3, type: .corrupt, origin: .client), by: 1)
+        cluster.passes = { if case .integrity = $0 { false } else { true } }
+        #expect(try cluster.ticks { !cluster.snapshots.isEmpty } != nil)
+    }
+
+    @Test func anOperatorsAlarmStaysAlthoughAllCopiesAgree() throws {
+        let cluster = try cluster()
+        try cluster.propose(Command.alarm(.activate, member: 2, type: .corrupt, origin: .client), by: 1)
+        try cluster.pass(ticks: 50)
+        #expect(try cluster.replica(1).machine.hasCorruptAlarm)
+    }
+
     /// if value(key) == "x" { put(key, "y") }
     private static func putIfValueIsKept(_ key: String) -> [UInt8] {
         let body = ByteWriter.encode { writer in
@@ -276,6 +319,15 @@ extension Cluster {
         Array("stray".utf8).withUnsafeBytes { _ = store.put(key: $0, value: $0, lease: 0) }
         store.commit(reason: .client)
         store.endBatch()
+    }
+
+    /// Member 3 is down, and the other two differ.
+    fileprivate func dispute(wrong: MemberID) throws {
+        hashesHistories = true
+        crash(3)
+        try diverge(wrong)
+        try pass(ticks: 50)
+        #expect(try replica(1).machine.hasCorruptAlarm && !replica(1).isRepairing && !replica(2).isRepairing)
     }
 
     fileprivate func expectRepair(of id: MemberID, sourceLocation: SourceLocation = #_sourceLocation) throws {

@@ -133,7 +133,7 @@ final class Machine {
     /// A machine that applies the commands of this release.
     static func atNewestLevel() -> Machine {
         let machine = Machine()
-        machine.apply(Command.raiseFeatureLevel(to: .version06))
+        machine.apply(Command.raiseFeatureLevel(to: .newest))
         return machine
     }
 

@@ -74,7 +74,7 @@ import Testing
         }
         let cases: [(bucket: StateBucket, key: [UInt8], other: [UInt8], value: [UInt8])] = [
             (.lease, StateBytes.bigEndian(7), StateBytes.bigEndian(8), [0x08, 7]),
-            (.alarm, [0x10, 2], [0x10, 4], []),
+            (.alarm, [0x10, 2], [0x10, 99], []),
             (.authRoles, bytes("a"), bytes("b"), [0x0A, 1, 0x61]),
             (.authUsers, bytes("a"), bytes("b"), [0x0A, 1, 0x61]),
             (.members, bytes("1f"), bytes("31"), [0x08, 31]),

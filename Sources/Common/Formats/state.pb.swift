@@ -57,6 +57,9 @@ package nonisolated struct Format_BeginHistory: Sendable {
   /// Microseconds since 1970.
   package var time: UInt64 = 0
 
+  /// The revision at which the history continues, if its restore has left that to the leader. From feature level 0.7 on.
+  package var revision: Int64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1090,7 +1093,7 @@ nonisolated extension Format_RaiseFeatureLevel: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BeginHistory"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0\u{1}revision\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1100,6 +1103,7 @@ nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf.
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.time) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
       default: break
       }
     }
@@ -1112,12 +1116,16 @@ nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf.
     if self.time != 0 {
       try visitor.visitSingularUInt64Field(value: self.time, fieldNumber: 2)
     }
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_BeginHistory, rhs: Format_BeginHistory) -> Bool {
     if lhs.id != rhs.id {return false}
     if lhs.time != rhs.time {return false}
+    if lhs.revision != rhs.revision {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

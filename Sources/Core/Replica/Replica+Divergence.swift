@@ -1,6 +1,6 @@
 // Compares the members' data (Integrity/HashComparison.swift), and draws the consequences. A member that differs from a
 // majority of independent copies repairs itself (Replica+Repair.swift). Otherwise nobody knows which copy is right: the
-// leader raises the CORRUPT alarm, and nothing is repaired while that stands.
+// leader raises the CORRUPT alarm, and no copy is replaced until more members, or the operator, have decided.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -51,10 +51,17 @@ extension Replica {
         }
         let current = peers.filter {
             isReachable($0.id) && raft.hasReplicated(membership.management.caughtUpIndex, to: $0.id)
+                && participation.info(of: $0.id)?.isDamaged != true
+        }
+        let disputes = machine.alarms.filter { $0.type == .dispute }
+        if integrity.comparison.takeSettlement() {
+            for alarm in disputes {
+                proposeOwn(Command.alarm(.deactivate, member: alarm.member, type: .dispute, origin: .core), now: now)
+            }
         }
         let situation = HashComparison.Situation(
             lastIndex: raft.lastIndex, compactRevision: machine.store.compactRevision, voters: raft.confState.voters,
-            current: current.map(\.id) + [raft.id])
+            current: current.map(\.id) + [raft.id], isDisputed: !disputes.isEmpty)
         guard !peers.isEmpty, let request = integrity.comparison.nextRequest(situation, now: now) else { return }
         for peer in peers { send(.hashRequest(request), to: peer.id) }
         hashRequested(request)
@@ -69,7 +76,7 @@ extension Replica {
         switch integrity.comparison.add(report, of: member, now: now) {
         case .open: break
         case .outvoted(let members):
-            for member in members where !machine.hasCorruptAlarm {
+            for member in members where !machine.alarms.contains(where: { $0.type == .corrupt }) {
                 effects.warnings.append(
                     "member \(member) has other data than the cluster after the same log entry")
                 if member == raft.id { found(.diverged, now: now) } else { send(.diverged, to: member) }
@@ -80,7 +87,8 @@ extension Replica {
                     "the members have other data after the same log entry, and too few independent copies agree to tell who is "
                         + "right; see \"The members differ\" in \(MemberView.mistakesPage)")
             }
-            for voter in raft.confState.voters { raiseAlarm(.corrupt, for: voter, now: now) }
+            let type: AlarmType = mayUse(.version07) ? .dispute : .corrupt
+            for voter in raft.confState.voters { raiseAlarm(type, for: voter, now: now) }
         }
     }
 }

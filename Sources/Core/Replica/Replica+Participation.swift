@@ -194,7 +194,7 @@ extension Replica {
         else { return }
         if machine.isLineagePending {
             let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
-            proposeOwn(Command.beginHistory(id: run, time: time), now: now)
+            proposeOwn(machine.beginHistoryCommand(id: run, time: time, namesRevision: mayUse(.version07)), now: now)
         }
         for member in participation.membersWithOtherWrites(than: lineage, since: lastCheck) {
             raiseAlarm(.otherHistory, for: member, now: now)

@@ -150,7 +150,8 @@ extension Replica {
         else { return }
         effects.logEvents.append(.repairRequested(name(peer)))
         let metadata = SnapshotMetadata(index: raft.appliedIndex, term: machine.appliedTerm, confState: raft.confState)
-        enqueueSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)), isRepair: true)
+        let message = Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata))
+        enqueueSnapshot(message, isRepair: true, now: now)
     }
 
     /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.

@@ -19,7 +19,11 @@ extension Replica {
     // MARK: Sending
 
     /// Queues a snapshot for the receiver of this message.
-    func enqueueSnapshot(_ message: Message, isRepair: Bool = false) {
+    func enqueueSnapshot(_ message: Message, isRepair: Bool = false, now: Instant) {
+        if machine.isDisputed(message.to) {
+            effects.warnings.append("member \(message.to) gets no snapshot while its CORRUPT alarm is active")
+            return backend.outgoingSnapshots.failed(to: message.to, reusedBytes: nil, now: now)
+        }
         // A member that asks for a repair lacks no entries.
         let next = isRepair ? raft.lastIndex &+ 1 : raft.progress.first { $0.id == message.to }?.next ?? 1
         let request = SnapshotRequest(

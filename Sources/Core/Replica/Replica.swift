@@ -84,6 +84,7 @@ package final class Replica {
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
         effects.removedPeers = departedMembers
+        if let warning = RestoredRevision.warning(for: machine.store.currentRevision) { effects.warnings = [warning] }
         if hasLeft { membership.removalApplied(now: now) }
         beginBootstrapWait()
         if machine.appliedIndex == raft.appliedIndex { saveMembership() }
@@ -238,7 +239,7 @@ package final class Replica {
         if let soft = ready.softState { roleChanged(soft, now: now) }
         for message in ready.messages {
             if case .snapshot = message.body {
-                enqueueSnapshot(message)
+                enqueueSnapshot(message, now: now)
             } else {
                 effects.messages.append(.raft(message))
             }

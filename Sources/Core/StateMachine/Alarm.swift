@@ -1,9 +1,9 @@
-// Active alarms. An alarm concerns the whole cluster, and an operator must clear it.
+// Active alarms. An alarm concerns the whole cluster, and an operator must clear it, except for `dispute`.
 
 import MoonraftBase
 import MoonraftWire
 
-/// etcdserverpb.AlarmType without NONE, and one type of our own.
+/// etcdserverpb.AlarmType without NONE, and types of our own.
 package enum AlarmType: Int32, CaseIterable, Sendable {
     /// The backend is over its quota. Writes that add data are rejected.
     case noSpace = 1
@@ -12,15 +12,21 @@ package enum AlarmType: Int32, CaseIterable, Sendable {
     /// A member has committed entries that the cluster lacks. It serves nobody, so the others go on accepting writes.
     /// etcd has no such type, and clients see it as CORRUPT.
     case otherHistory = 3
+    /// `corrupt`, raised by a leader that has compared hashes. A leader also clears it, once a majority of independent
+    /// copies agree. It needs feature level 0.7.
+    case dispute = 4
+
+    /// The type whose rules apply to requests.
+    package var enforcedAs: AlarmType { self == .dispute ? .corrupt : self }
 
     /// The type that clients see.
-    package var onTheWire: AlarmType { self == .otherHistory ? .corrupt : self }
+    package var onTheWire: AlarmType { self == .noSpace ? .noSpace : .corrupt }
 
     /// The name of the enum value on the wire. Status errors contain it.
     package var wireName: String {
         switch self {
         case .noSpace: "NOSPACE"
-        case .corrupt, .otherHistory: "CORRUPT"
+        case .corrupt, .otherHistory, .dispute: "CORRUPT"
         }
     }
 }
@@ -75,7 +81,7 @@ struct AlarmSet {
     private(set) var all: [Alarm] = []
     /// Cached, because every write checks them.
     var noSpace: Bool { all.contains { $0.type == .noSpace } }
-    var corrupt: Bool { all.contains { $0.type == .corrupt } }
+    var corrupt: Bool { all.contains { $0.type.enforcedAs == .corrupt } }
 
     func contains(_ alarm: Alarm) -> Bool { all.contains(alarm) }
 

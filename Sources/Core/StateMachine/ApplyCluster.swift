@@ -37,7 +37,7 @@ extension StateMachine {
             }
             listed = [alarm]
         case .deactivate:
-            listed = alarmSet.all.filter { $0.member == member && $0.type.onTheWire == type }
+            listed = alarmSet.all.filter { $0.member == member && ($0.type == type || $0.type.onTheWire == type) }
             for alarm in listed where alarmSet.remove(alarm) {
                 persistence.alarms.insert(alarm)
                 effect = .alarmChanged(member: member, type: alarm.type, active: false)

@@ -18,7 +18,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// plugins are replicated. A lease knows the keys that scripts have attached, and its owner can lose it. Databases
     /// can have compressed records. Entries can have a time.
     case version06 = 33
-    /// The entry that begins a restored lineage names its revision.
+    /// The entry that begins a restored lineage names its revision. The alarm `dispute` exists.
     case version07 = 34
 
     package static let oldest = allCases[0]

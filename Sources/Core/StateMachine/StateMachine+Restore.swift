@@ -93,7 +93,7 @@ extension StateMachine {
         guard levelNumber <= configuration.supportedFeatureLevel.rawValue else {
             throw .newerData(UnsupportedFeatureLevel(number: levelNumber))
         }
-        // Only this level can raise the revision after a restore.
+        // A restore by release 0.6 does not store the level that it needs to raise the revision.
         featureLevel = max(FeatureLevel(atMost: levelNumber), meta.lineage.needsRevisionBump ? .version06 : .oldest)
         appliedIndex = meta.appliedIndex
         appliedTerm = meta.appliedTerm

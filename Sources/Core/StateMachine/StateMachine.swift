@@ -177,6 +177,11 @@ package final class StateMachine {
     package var hasNoSpaceAlarm: Bool { alarmSet.noSpace }
     package var hasCorruptAlarm: Bool { alarmSet.corrupt }
 
+    /// Whether a CORRUPT alarm names this member. Its copy may then be the only right one, and nothing may replace it.
+    package func isDisputed(_ member: MemberID) -> Bool {
+        alarmSet.all.contains { $0.member == member && $0.type.enforcedAs == .corrupt }
+    }
+
     /// - Throws: `corrupt` while a CORRUPT alarm is active.
     func rejectWhenCorrupt() throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }

@@ -21,10 +21,18 @@ package struct StoredMeta: Equatable, Sendable {
     package var termStarts = TermStarts()
     /// See `StateMachine.origin`.
     package var origin: MemberID = 0
-    /// Whether the feature level lets a database have compressed records. ``changes`` does not write it.
-    package private(set) var allowsCompression = false
+    /// The number of the feature level, which may be that of a later release; nil if none is stored.
+    private var levelNumber: UInt8?
 
     package init() {}
+
+    /// Whether the feature level lets a database have compressed records.
+    package var allowsCompression: Bool { FeatureLevel(atMost: UInt32(levelNumber ?? 0)).allowsCompression }
+
+    /// A level never falls.
+    package mutating func raiseFeatureLevel(to level: FeatureLevel) {
+        levelNumber = max(levelNumber ?? 0, level.rawValue)
+    }
 
     /// Reads below this revision are rejected.
     package var compactRevision: Int64 { max(scheduledCompactRevision, finishedCompactRevision) }
@@ -48,7 +56,7 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(Self.revision(value), &finishedCompactRevision)
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
-        case StateKey.featureLevel: allowsCompression = FeatureLevel(atMost: UInt32(value.first ?? 0)).allowsCompression
+        case StateKey.featureLevel: levelNumber = value.first
         case StateKey.history: return Self.take(try? Lineage(value), &lineage)
         case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
         case StateKey.origin: return Self.take(StateBytes.number(value).map { MemberID($0) }, &origin)
@@ -73,7 +81,8 @@ package struct StoredMeta: Equatable, Sendable {
             BucketChange(bucket: .meta, key: [UInt8](key.utf8), value: value)
         }
         func revision(_ number: Int64) -> [UInt8]? { number < 0 ? nil : StateBytes.revision(number) }
-        return [
+        let level = levelNumber.map { [meta(StateKey.featureLevel, [$0])] } ?? []
+        return level + [
             meta(StateKey.confState, confState),
             meta(StateKey.appliedIndex, StateBytes.bigEndian(appliedIndex)),
             meta(

@@ -80,7 +80,7 @@ extension MarkCounts {
         case .repairFinished: add(.databaseRepaired)
         case .leaderLost(_, _, .diskStalled): add(.stalledLeaderResigns)
         case .alarmRaised(.otherHistory, _, _, _): add(.otherHistoryAlarm)
-        case .alarmRaised(.corrupt, _, _, _): add(.corruptAlarm)
+        case .alarmRaised(.corrupt, _, _, _), .alarmRaised(.dispute, _, _, _): add(.corruptAlarm)
         case .note(_, let text): add(message: text)
         default: break
         }

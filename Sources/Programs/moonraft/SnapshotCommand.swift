@@ -9,6 +9,7 @@ import MoonraftCryptography
 import MoonraftNode
 import MoonraftProgress
 import MoonraftSettings
+import MoonraftStateMachine
 import MoonraftTOML
 import MoonraftText
 
@@ -98,7 +99,7 @@ struct RevisionOptions: ParsableArguments {
         help: ArgumentHelp(
             "Increase the revision by exactly this amount; 0 keeps it.",
             discussion: "By default, a backup of etcd keeps its revision, and that of Moonraft gets "
-                + "the current time in microseconds.", valueName: "amount"))
+                + "a number that grows with the time.", valueName: "amount"))
     var bumpRevision: UInt64?
 
     @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
@@ -135,6 +136,7 @@ struct RevisionOptions: ParsableArguments {
         if outcome.isRaisedLater {
             print("The first leader raises the revision above all that earlier restores have used")
         }
+        if let warning = RestoredRevision.warning(for: outcome.revision) { print("Warning: \(warning)") }
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }

@@ -391,7 +391,7 @@ final class ReplicaDriver {
         for alarm in replica.machine.alarms {
             switch alarm.type {
             case .noSpace: bits |= NodeStatus.noSpaceBit
-            case .corrupt: bits |= NodeStatus.corruptBit
+            case .corrupt, .dispute: bits |= NodeStatus.corruptBit
             case .otherHistory: break
             }
         }

@@ -172,7 +172,7 @@ def test_a_second_restore_uses_no_revision_of_the_first(tmp_path, size, is_manag
         site.settle(size)
         assert [read(member, b"key/") for member in members] == [contents] * size
         revision, = {member.status().header.revision for member in members}
-        assert seen < revision < 2 ** 53
+        assert seen < revision < 10 ** 14
         with members[-1].client() as client, client.watch() as watch:
             watch.open(b"key/", start_revision=seen + 1)
             ended = watch.next()

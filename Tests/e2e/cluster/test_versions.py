@@ -67,7 +67,7 @@ class Writer(threading.Thread):
         self.join()
 
 
-HOLD = {"MOONRAFT_CLUSTER_MAX_FEATURE_LEVEL": "0.5"}
+HOLD = {"MOONRAFT_CLUSTER_MAX_FEATURE_LEVEL": "0.6"}
 
 
 def restart(member, binary, variables=None):
@@ -158,7 +158,7 @@ def test_the_previous_release_is_rejected_after_the_point_of_no_return(productio
     assert last.terminate(30) == 0
     last.program = production.release.server
     last.spawn()
-    eventually(lambda: "has feature level 0.6" in last.log_text(), 20)
+    eventually(lambda: "run a later release" in last.log_text(), 20)
     with first.client() as root:
         root.put(b"/shop/after")
     last.kill()

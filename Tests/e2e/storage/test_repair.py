@@ -193,6 +193,21 @@ def test_two_members_that_differ_raise_the_alarm(tmp_path, binary):
                 member.client.put(KEY)
 
 
+@pytest.mark.long
+def test_two_of_three_that_differ_raise_the_alarm_until_the_third_has_decided(tmp_path, binary):
+    with Cluster(tmp_path, flags=PLAIN) as cluster:
+        write(cluster.start())
+        leader, (victim, third) = leader_and_followers(cluster)
+        victim.terminate()
+        third.kill()
+        flip(database(victim))
+        victim.spawn()
+        eventually(lambda: metric(leader, 'moonraft_alarms{type="CORRUPT"}') == 1, 30)
+        third.spawn()
+        wait_for_repairs(victim)
+        assert ctl(cluster, "alarm", "list").stdout == ""
+
+
 @pytest.mark.parametrize("flips", [3, pytest.param(100, marks=[pytest.mark.long, pytest.mark.timeout(1500)])])
 def test_random_flipped_bits_give_no_wrong_response(tmp_path, binary, flips):
     violations, outcomes = bitrot.flip_bits(tmp_path, 1, flips)

@@ -2,8 +2,8 @@
 //
 // In each round the leader names its last log index, which no member has applied yet, and each member reports its hash
 // directly after that entry. Most rounds compare only the running hash. A deep round reads every record, so it needs a
-// reason: a compaction, the configured interval, members that share an origin, a shrink, or a leader that has not compared
-// the histories yet. Checksums find later damage, but not what a file held before it got them.
+// reason: a compaction, the configured interval, members that share an origin, a shrink, a dispute, or a leader that
+// has not compared the histories yet. Checksums find later damage, but not what a file held before it got them.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -15,14 +15,16 @@ struct HashComparison {
         var lastIndex: LogIndex
         var compactRevision: Int64
         var voters: [MemberID]
-        /// The members that respond and have every committed entry, the leader included.
+        /// The members that respond, know of no damage and have every committed entry, the leader included.
         var current: [MemberID]
+        /// Whether the alarm `dispute` is active.
+        var isDisputed = false
     }
 
     private struct Round {
         var request: HashRequest
         var situation: Situation
-        var reports: [(member: MemberID, report: HashReport)] = []
+        var reports: HashVerdict.Reports = []
         /// A round is concluded for each member once.
         var outvoted: [MemberID] = []
 
@@ -43,6 +45,7 @@ struct HashComparison {
     private var nextDeepRound: Instant = .distantPast
     private var deepRetries: Backoff
     private var agreedRound: UInt64 = 0
+    private var isDisputeSettled = false
 
     // The reasons for a deep round.
     private var isVerificationWanted = false
@@ -66,6 +69,7 @@ struct HashComparison {
         isVerificationWanted = false
         areOriginsShared = false
         agreedRound = 0
+        isDisputeSettled = false
         nextDeepRound = .distantPast
         deepRetries.reset()
     }
@@ -82,8 +86,18 @@ struct HashComparison {
         verified = []
     }
 
+    /// Whether a deep round has ended the dispute since the last call: a majority of independent copies agree.
+    mutating func takeSettlement() -> Bool { exchange(&isDisputeSettled, with: false) }
+
     /// Starts a round if one is due.
     mutating func nextRequest(_ situation: Situation, now: Instant) -> HashRequest? {
+        // Writes wait for the end of a dispute, so a member that has returned is asked at once.
+        if situation.isDisputed, let last = rounds.last?.situation,
+            !last.isDisputed || !situation.current.allSatisfy(last.current.contains)
+        {
+            deepRetries.reset()
+            nextDeepRound = .distantPast
+        }
         let depth = now >= nextDeepRound ? wantedDepth(situation, now: now) : .state
         guard depth > .state || now >= nextRound else { return nil }
         nextRound = now + configuration.hashComparisonInterval
@@ -103,6 +117,7 @@ struct HashComparison {
 
     private func wantedDepth(_ situation: Situation, now: Instant) -> HashRequest.Depth {
         guard situation.current.count > 1 else { return .state }
+        if situation.isDisputed { return .history }
         if isVerificationWanted { return .file }
         if situation.compactRevision > comparedCompaction || now >= nextPeriodicRound { return .history }
         // Only all voters together can settle the other reasons.
@@ -123,7 +138,9 @@ struct HashComparison {
             // An earlier round would show the origins from before the last agreement.
             areOriginsShared = Set(round.reports.map(\.report.origin)).count < round.reports.count
         }
-        let verdict = HashVerdict(round.reports, voters: round.situation.voters)
+        // A member that has reported in the round before only lags a little, and is worth waiting for.
+        let expected = round.situation.current + (rounds[..<position].last?.reports.map(\.member) ?? [])
+        let verdict = HashVerdict(round.reports, voters: round.situation.voters, expected: expected)
         guard case .outvoted(let members) = verdict else { return verdict }
         rounds[position].outvoted = members
         return .outvoted(members.filter { !round.outvoted.contains($0) })
@@ -131,6 +148,12 @@ struct HashComparison {
 
     private mutating func concludeDeep(_ round: Round, now: Instant) {
         let voters = round.situation.voters
+        if round.situation.isDisputed {
+            // Copies of one copy must not become witnesses now, so this round counts for nothing else.
+            isDisputeSettled = HashVerdict.hashOfIndependentMajority(round.reports, voters: voters) != nil
+            hasComparedHistories = false
+            return
+        }
         if round.request.depth == .file, isVerificationWanted || !verified.isEmpty {
             let members = round.reports.map(\.member)
             verified = round.isUnanimous && members.count(where: voters.contains) > voters.count / 2 ? members : []

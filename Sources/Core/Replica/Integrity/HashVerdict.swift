@@ -13,23 +13,32 @@ enum HashVerdict: Equatable {
     case open
     /// These members differ from a majority of independent copies.
     case outvoted([MemberID])
-    /// All voters have reported, and nobody can tell which of them is right.
+    /// Voters differ, and the voters that can report do not show which of them is right.
     case unclear
 
-    init(_ reports: [(member: MemberID, report: HashReport)], voters: [MemberID]) {
+    typealias Reports = [(member: MemberID, report: HashReport)]
+
+    /// - Parameter expected: the members that are able to report.
+    init(_ reports: Reports, voters: [MemberID], expected: [MemberID]) {
         guard reports.contains(where: { $0.report.hash != reports[0].report.hash }) else {
             self = .open
             return
         }
-        let votes = reports.filter { voters.contains($0.member) }.map(\.report)
-        let right = votes.first { candidate in
-            let equal = votes.filter { $0.hash == candidate.hash }
-            return equal.count == voters.count || Set(equal.map(\.origin)).count > voters.count / 2
-        }
-        if let right {
-            self = .outvoted(reports.filter { $0.report.hash != right.hash }.map(\.member))
+        let hashes = reports.filter { voters.contains($0.member) }.map(\.report.hash)
+        let doVotersDiffer = hashes.contains { $0 != hashes[0] }
+        let hashOfAllVoters = hashes.count == voters.count && !doVotersDiffer ? hashes.first : nil
+        if let right = hashOfAllVoters ?? Self.hashOfIndependentMajority(reports, voters: voters) {
+            self = .outvoted(reports.filter { $0.report.hash != right }.map(\.member))
         } else {
-            self = votes.count == voters.count ? .unclear : .open
+            let isComplete = voters.filter(expected.contains).allSatisfy(reports.map(\.member).contains)
+            self = doVotersDiffer && isComplete ? .unclear : .open
+        }
+    }
+
+    static func hashOfIndependentMajority(_ reports: Reports, voters: [MemberID]) -> UInt64? {
+        let votes = reports.filter { voters.contains($0.member) }.map(\.report)
+        return votes.map(\.hash).first { hash in
+            Set(votes.filter { $0.hash == hash }.map(\.origin)).count > voters.count / 2
         }
     }
 }

@@ -28,6 +28,12 @@ extension StateMachine {
                 index: index, term: term, previousTerm: appliedTerm, checksum: checksum, stateHash: runningHash))
     }
 
+    /// The entry with which the first leader begins this lineage.
+    package func beginHistoryCommand(id: UInt64, time: UInt64, namesRevision: Bool) -> [UInt8] {
+        let revision = RestoredRevision.after(store.currentRevision, at: time)
+        return Command.beginHistory(id: id, time: time, revision: namesRevision ? revision : nil)
+    }
+
     /// Each leader may propose one, and only the first has an effect.
     func applyBeginHistory(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let request: Format_BeginHistory = try decodeProto(body)
@@ -36,7 +42,9 @@ extension StateMachine {
         lineage.assign(id: request.id, time: request.time)
         guard lineage.needsRevisionBump else { return ApplyResult(revision: store.currentRevision) }
         lineage.needsRevisionBump = false
-        let revision = RestoredRevision.after(store.currentRevision, at: request.time)
+        let isNamed = request.revision > store.currentRevision && request.revision < RestoredRevision.limit
+        let revision =
+            isNamed ? request.revision : RestoredRevision.inRelease06(after: store.currentRevision, at: request.time)
         store.adoptRevision(revision)
         do throws(MVCCError) {
             try store.compact(to: revision)
@@ -51,10 +59,12 @@ extension Command {
     /// - Parameters:
     ///   - id: a random number.
     ///   - time: microseconds since 1970.
-    package static func beginHistory(id: UInt64, time: UInt64) -> [UInt8] {
+    ///   - revision: where a restored lineage continues. It needs feature level 0.7.
+    package static func beginHistory(id: UInt64, time: UInt64, revision: Int64? = nil) -> [UInt8] {
         let request = Format_BeginHistory.with {
             $0.id = id
             $0.time = time
+            $0.revision = revision ?? 0
         }
         return encode(kind: .beginHistory, origin: .core, body: request.encoded)
     }

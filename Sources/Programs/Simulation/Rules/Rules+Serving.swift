@@ -21,7 +21,7 @@ extension Simulation {
     func checkWrite(_ operation: Operation, revision: Int64, on member: SimulatedMember) {
         let used = member.backend.state.revisionBeforeRestore
         checker.require(
-            revision > used && revision < 1 << 53,
+            revision > used && revision < 100_000_000_000_000,
             "member \(member.id) acknowledges revision \(revision); revisions up to \(used) were used before its restore"
         )
         ledger.acknowledge(operation, revision: revision)

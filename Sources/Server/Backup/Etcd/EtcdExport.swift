@@ -106,8 +106,8 @@ final class EtcdExport {
             }
             return true
         case .cluster where key.elementsEqual(StateKey.clusterVersion.utf8): return true
-        // etcd does not know this type, and could not clear it.
-        case .alarm where (try? Alarm(key))?.type == .otherHistory: return true
+        // etcd does not know our own types, and could not clear them.
+        case .alarm where (try? Alarm(key)).map { $0.type != $0.type.onTheWire } == true: return true
         case .lease: changed = EtcdRecords.lease(value, clock: leaseClock)
         case .members: changed = (try? Member(value)).map(EtcdBuckets.json)
         default: changed = [UInt8](value)

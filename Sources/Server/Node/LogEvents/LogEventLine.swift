@@ -410,7 +410,7 @@ package struct LogEventLine: Sendable {
         switch type {
         case .noSpace:
             "writes are rejected: compact, or raise storage.quota (limits.memory for the key index), then run moonctl alarm disarm"
-        case .corrupt:
+        case .corrupt, .dispute:
             "writes are rejected, because the members' data differ. This member may be the one that is right: see "
                 + "\"The members differ\" in docs/operating/after-a-mistake.md"
         case .otherHistory:

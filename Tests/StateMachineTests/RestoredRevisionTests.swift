@@ -1,0 +1,43 @@
+import Testing
+
+@testable import MoonraftStateMachine
+
+/// The revision at which a restored cluster continues.
+@Suite struct RestoredRevisionTests {
+    /// In 2027, in microseconds since 1970.
+    private let time: UInt64 = 1_800_000_000_000_000
+    private let minute: UInt64 = 60_000_000
+
+    @Test func aLaterRestoreBeginsAboveAnEarlierOneWhateverItsBackup() {
+        let first = RestoredRevision.after(500, at: time)
+        let second = RestoredRevision.after(first + 20, at: time + minute)
+        let third = RestoredRevision.after(100, at: time + 2 * minute)
+        #expect(second == first + 6_000_000 && third == second + 6_000_000)
+    }
+
+    @Test func atAnyTimeARestoreLeavesTrillionsOfRevisionsThatLuaCanWrite() {
+        for month in 0..<UInt64(3_000) {
+            let revision = RestoredRevision.after(500, at: month * 31 * 1_440 * minute)
+            #expect(revision > 500 && RestoredRevision.warning(for: revision + 5_000_000_000_000) == nil)
+        }
+    }
+
+    @Test(arguments: [5_000_000, .max] as [UInt64]) func aWrongClockStillRaisesTheRevision(time: UInt64) {
+        #expect(RestoredRevision.after(500, at: time) == 1_000_000_500)
+    }
+
+    @Test func theRestoresOfAClusterThatRelease06RestoredStayInOrderAndWarn() {
+        let backup = RestoredRevision.inRelease06(after: 500, at: time)
+        let first = RestoredRevision.after(backup, at: time + minute)
+        #expect(backup < first && first < RestoredRevision.after(backup, at: time + 2 * minute))
+        #expect(RestoredRevision.warning(for: first) != nil)
+    }
+
+    @Test(arguments: [(true, 6_431_040_000_000), (false, 1_800_000_000_000_000)] as [(Bool, Int64)])
+    func anEntryOfRelease06KeepsItsMeaning(namesRevision: Bool, revision: Int64) {
+        let machine = Machine()
+        machine.state.lineage.needsRevisionBump = true
+        let entry = machine.state.beginHistoryCommand(id: 1, time: time, namesRevision: namesRevision)
+        #expect(machine.apply(entry).revision == revision)
+    }
+}
