@@ -25,17 +25,19 @@ package struct LineageSummary: Equatable, Sendable {
             return contradicts((other.appliedIndex, other.appliedTerm))
                 || other.contradicts((appliedIndex, appliedTerm))
         }
-        return termStarts.differs(from: other.termStarts) || other.knownEntries.contains(where: contradicts)
+        return termStarts.differs(from: other.termStarts) || other.knowsEntry(where: contradicts)
     }
 
     /// Whether a committed entry cannot be in this copy's log, because terms never decrease along a log.
     private func contradicts(_ entry: (index: UInt64, term: UInt64)) -> Bool {
-        knownEntries.contains { own in
+        knowsEntry { own in
             (own.index <= entry.index && own.term > entry.term) || (own.index >= entry.index && own.term < entry.term)
         }
     }
 
-    private var knownEntries: [(index: UInt64, term: UInt64)] { termStarts.entries + [(appliedIndex, appliedTerm)] }
+    private func knowsEntry(where predicate: ((index: UInt64, term: UInt64)) -> Bool) -> Bool {
+        termStarts.containsEntry(where: predicate) || predicate((appliedIndex, appliedTerm))
+    }
 
     /// Whether both are copies of one lineage, at the same or at different points.
     package func agrees(with other: LineageSummary) -> Bool {

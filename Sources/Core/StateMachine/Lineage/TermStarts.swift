@@ -37,9 +37,9 @@ package struct TermStarts: Equatable, Sendable {
         starts.append(start)
     }
 
-    /// The entries whose terms are known.
-    var entries: [(index: UInt64, term: UInt64)] {
-        starts.flatMap { [($0.index &- 1, $0.previousTerm), ($0.index, $0.term)] }
+    /// Whether any of the entries whose terms are known satisfies `predicate`.
+    func containsEntry(where predicate: ((index: UInt64, term: UInt64)) -> Bool) -> Bool {
+        starts.contains { predicate(($0.index &- 1, $0.previousTerm)) || predicate(($0.index, $0.term)) }
     }
 
     /// The oldest `count` of them.
