@@ -71,6 +71,29 @@ import Testing
         }
     }
 
+    /// Each pair of them sent all entries again, and each of these copies caused another response.
+    @Test func reorderedResponsesDoNotCauseAStormOfAppends() throws {
+        var scenario = try cluster()
+        try scenario.with(1) { _ = try $0.propose([[1], [2]]) }
+        try scenario.play("ready 1")
+        func receiveOldResponses(pairs: Int) throws {
+            let pair: [Message.AppendResponse] = [
+                .rejected(previous: 3, hintIndex: 2, hintTerm: 2), .accepted(match: 2),
+            ]
+            for response in repeatElement(pair, count: pairs).joined() {
+                try scenario.with(1) { try $0.step(Message(from: 2, to: 1, term: 2, body: .appendResponse(response))) }
+                try scenario.play("ready 1")
+            }
+        }
+        try receiveOldResponses(pairs: 2)
+        let sent = appends(scenario)
+        try receiveOldResponses(pairs: 10)
+        #expect(appends(scenario) == sent)
+
+        try scenario.play("tick 1\nquietly")
+        #expect(scenario[2].core.commitIndex == 4)
+    }
+
     @Test func aProbeThatIsUnderWayIsRepeatedWithoutItsEntries() throws {
         var scenario = try cluster()
         try scenario.play("unreachable 1 2\npropose 1 large\nready 1")

@@ -253,4 +253,14 @@ extension [HandshakeEffect] {
         #expect(meeting.cluster.handshakes.rejection == nil)
         #expect(try meeting.cluster.replica(1).peerInfo.incarnations.entries.isEmpty)
     }
+
+    @Test func theFirstElectionBeginsAsSoonAsLateMembersAreConnected() throws {
+        let meeting = try Meeting()
+        let cluster = meeting.cluster
+        cluster.passes = { _ in false }
+        try meeting.sendHelloToAll()
+        try cluster.pass(ticks: 4)
+        cluster.loseNothing()
+        #expect(try cluster.ticks { try cluster.replica(1).role == .leader } == 1)
+    }
 }

@@ -31,11 +31,18 @@ struct Durability: Sendable {
     var snapshot: SnapshotMetadata?
     /// Whether a message waits for a batch that has not been handed out yet.
     private(set) var isBatchRequired = false
+    /// Whether the host has reported that its disk does not respond.
+    var isStalled = false
 
     private var handedOut: UInt64 = 0
     private var acknowledged: UInt64 = 0
+    /// The last batch with a new term or vote.
+    private var voteSequence: UInt64 = 0
     private var batches: Deque<Batch> = []
     private var held: Deque<Held> = []
+
+    /// Whether a batch with a new term or vote is in flight.
+    var isSyncingVote: Bool { voteSequence > acknowledged }
 
     /// Returns `hardState` if it differs from the last written one, and records it as written.
     mutating func noteWritten(_ hardState: HardState) -> HardState? {
@@ -43,6 +50,7 @@ struct Durability: Sendable {
             hardState
                 != HardState(term: writtenTerm, vote: writtenVote, commit: writtenCommit)
         else { return nil }
+        if hardState.term != writtenTerm || hardState.vote != writtenVote { voteSequence = handedOut + 1 }
         writtenTerm = hardState.term
         writtenVote = hardState.vote
         writtenCommit = hardState.commit

@@ -29,6 +29,9 @@ package struct Progress: Sendable {
     /// A heartbeat's response has caused an append in this tick, and no append was answered since. Reads cause many
     /// heartbeats, and their appends would pile up behind the entries on a slow link.
     private var isCheckOutstanding = false
+    /// In this tick, a response that acknowledged nothing new has ended a probe. That sends all unacknowledged entries
+    /// again, and each copy gets a response. Without this limit, old rejections and acknowledgements would multiply.
+    private var hasResentInTick = false
     /// Send an append to the member even if there are no new entries for it.
     private(set) var needsAppend = false
     /// The last commit index that was sent to the member.
@@ -78,6 +81,7 @@ package struct Progress: Sendable {
     /// Counts a tick without a message from the member.
     mutating func tick(electionTicks: Int) {
         isCheckOutstanding = false
+        hasResentInTick = false
         guard silentTicks < electionTicks else { return }
         silentTicks += 1
         if silentTicks == electionTicks { isRecentlyActive = false }
@@ -138,8 +142,11 @@ package struct Progress: Sendable {
         match = max(match, index)
         next = max(next, match + 1)
         switch state {
-        case .probe:
+        case .probe where isNews:
             becomeReplicate()
+        case .probe:
+            if !hasResentInTick { becomeReplicate() }
+            hasResentInTick = true
         case .replicate:
             inflights.free(through: match)
         case .snapshot:

@@ -21,7 +21,8 @@ extension RaftCore {
             forwardReadsAgain()
         }
         let delay = isHalted ? Self.haltedElectionDelay * configuration.electionTicks : 0
-        if electionElapsed >= randomizedElectionTicks + delay {
+        let factor = electionBackoff.factor(in: term, electionTicks: configuration.electionTicks)
+        if electionElapsed >= (randomizedElectionTicks + delay) * factor {
             if isPromotable {
                 electionElapsed = 0
                 campaign()
@@ -94,6 +95,12 @@ extension RaftCore {
         // A pre-vote is granted for the next term. A grant for the current term is an old response.
         if response.isPreVote, response.isGranted, asked != term + 1 { return }
         record(vote: response.isGranted, of: voter)
+    }
+
+    /// Backs off if `message` responds to an election that this member has abandoned.
+    mutating func noteLateVote(_ message: Message) {
+        guard case .voteResponse(let response) = message.body, !response.isPreVote else { return }
+        if message.term < term || role == .preCandidate { electionBackoff.receivedLateVote(of: message.term) }
     }
 
     /// The last entry that this member knows to be committed.

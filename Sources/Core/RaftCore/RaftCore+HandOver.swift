@@ -47,6 +47,18 @@ extension RaftCore {
         return best?.id
     }
 
+    /// How far the other voters have shown that they could commit without this leader's disk.
+    ///
+    /// A voter that responds but still lacks older entries counts like the best one. It may be waiting for a snapshot from
+    /// this very disk, and a successor would bring it up to date.
+    package var indexWithinReachOfOthers: LogIndex {
+        let best = bestTransferTarget.flatMap(position).map { progress[$0].match } ?? 0
+        return Quorum.reached(confState) { voter in
+            guard voter != id, let peer = progress.first(where: { $0.id == voter }) else { return 0 }
+            return peer.isRecentlyActive && peer.match < log.stableIndex ? best : peer.match
+        }
+    }
+
     /// Gives up leadership at once because the host cannot work as leader, for example because its disk does not
     /// respond. Does nothing on a follower.
     ///

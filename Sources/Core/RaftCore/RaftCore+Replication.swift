@@ -181,7 +181,7 @@ extension RaftCore {
         guard let leader else { return }
         guard commit <= log.lastIndex else { return try noteMissingEntries(through: commit) }
         raiseCommit(to: commit)
-        if round > 0 { sendNow(.heartbeatResponse(round: round), to: leader, term: term) }
+        if round > 0, !durability.isStalled { sendNow(.heartbeatResponse(round: round), to: leader, term: term) }
     }
 
     /// Checks that an entry of the leader's log agrees with the committed entries. Terms never decrease along a log, so

@@ -49,12 +49,15 @@ extension RaftCore {
             // While a leader works, members ignore candidates that have only lost contact, or that were removed and
             // do not know it (thesis 4.2.3). An election requested by the leader itself is allowed.
             if isInContactWithLeader, !request.isTransfer { return false }
+            // The grant would leave together with this member's vote, and depose the leader that this vote elects.
+            if request.isPreVote, vote != 0, durability.isSyncingVote { return false }
             // A pre-vote request changes nothing here.
             if request.isPreVote { break }
-            // A halted member waits longer than the others. A candidate that cannot win must not restart that wait.
+            // A member that is halted or backs off waits longer than the others. A candidate that cannot win must not
+            // restart that wait, so only a granted vote does.
             let elapsed = electionElapsed
             becomeFollower(term: message.term, leader: nil)
-            if isHalted { electionElapsed = elapsed }
+            electionElapsed = elapsed
         case .voteResponse(let response) where response.isPreVote && response.isGranted:
             // The vote was granted for the next term, which this member has not started yet.
             return role == .preCandidate && message.term == term + 1

@@ -82,6 +82,7 @@ package struct RaftCore: Sendable {
     /// How long this member has followed the leader of this term without a heartbeat.
     var ticksWithoutHeartbeat = 0
     var randomizedElectionTicks = 0
+    var electionBackoff = ElectionBackoff()
     var random: SeededGenerator
 
     // Candidates.
@@ -164,6 +165,12 @@ package struct RaftCore: Sendable {
 
     /// Advances time by one tick.
     package mutating func tick() {
+        if leader != nil {
+            electionBackoff = ElectionBackoff()
+        } else if durability.isSyncingVote {
+            // The election cannot go on without this sync, and another one would only queue behind it.
+            return electionBackoff.waitedForDisk(in: term)
+        }
         electionElapsed += 1
         if role == .leader { tickLeader() } else { tickFollower() }
     }
@@ -171,6 +178,7 @@ package struct RaftCore: Sendable {
     /// Handles one message from a peer.
     package mutating func step(_ message: Message) throws(StepError) {
         try checkForm(of: message)
+        if leader == nil { noteLateVote(message) }
         if message.term > term {
             guard acceptHigherTerm(message) else { return }
         } else if message.term < term {
@@ -236,6 +244,10 @@ package struct RaftCore: Sendable {
             }
         }
     }
+
+    /// Records whether the host's disk has stopped responding. This member then acknowledges no heartbeats. They would keep
+    /// a leader in office that cannot commit, although another member might reach a working quorum.
+    package mutating func report(isDiskStalled: Bool) { durability.isStalled = isDiskStalled }
 
     /// Records that the host has applied all entries up to `index`.
     ///

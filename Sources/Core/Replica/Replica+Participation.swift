@@ -35,12 +35,12 @@ extension Replica {
         return machine.isUnused ? .forming : .yes
     }
 
-    /// Whether the disk has held this member up for longer than a request may take. Entries are applied only when they are
+    /// Whether the disk has completed nothing for longer than a request may take. Entries are applied only when they are
     /// durable in the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
     /// voter have nowhere else to go.
     var isStalled: Bool {
         let backlogSince = backend.schedule.isBacklogFull ? backend.schedule.committingSince : nil
-        guard let since = backlogSince ?? ticker.persistingSince, !isSoleVoter else { return false }
+        guard let since = backlogSince ?? ticker.diskSilentSince, !isSoleVoter else { return false }
         return ticker.lastTick > since + configuration.requestTimeout
     }
 
@@ -86,9 +86,12 @@ extension Replica {
         }
     }
 
-    /// Starts the first election of a new cluster when it is due.
+    /// Starts the first election of a new cluster when it is due. Repeats its pre-vote at each tick, because the other members
+    /// may still be waiting or connecting.
     func holdFirstElection(_ now: Instant) {
-        if participation.takeFirstElection(now: now), raft.leader == nil, holdsNothing { raft.campaign() }
+        guard participation.takeFirstElection(now: now), raft.term <= RaftLog.bootstrap.snapshotTerm else { return }
+        raft.campaign()
+        participation.scheduleFirstElection(at: now)
     }
 
     /// Changes this member's Hello, and sends it if it differs.

@@ -20,6 +20,7 @@ extension Replica {
         if pause > configuration.electionTimeout { effects.logEvents.append(.stoodStill(pause)) }
         countLateHeartbeats(pause)
         leadership.tick()
+        raft.report(isDiskStalled: isStalled)
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {
@@ -47,7 +48,7 @@ extension Replica {
     }
 
     /// Resigns when the disk stalls and a quorum has better ones. If all disks are slow, a successor would be no faster, and its
-    /// election might never end, because votes need syncs too.
+    /// election would take long, because votes need syncs too.
     private func giveUpOverStalledDisk(_ now: Instant) {
         guard raft.role == .leader else { return }
         // A leader that serves nobody needs only one better member. If only its backend hangs, it could win an election again.
@@ -55,7 +56,7 @@ extension Replica {
             let isAhead = raft.progress.contains { $0.id == target && $0.match > raft.log.stableIndex }
             if isAhead || backend.schedule.isBacklogFull { try? raft.transferLeadership(to: target) }
         }
-        ticker.committed(through: raft.commitIndex)
+        ticker.othersReached(raft.indexWithinReachOfOthers)
         guard ticker.isDiskSlowerThanQuorum, let since = ticker.persistingSince else { return }
         statistics.stallResignations &+= 1
         leadership.stalled = now - since

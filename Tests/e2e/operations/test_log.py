@@ -60,8 +60,7 @@ def test_a_clean_start_is_one_line_and_an_idle_node_is_silent(node):
 
 
 def test_three_members_start_and_idle_silently(tmp_path):
-    # A new member warns if the others start more than an election timeout after it. The first election begins after two
-    # heartbeat intervals. If the other two are not connected by then, the next one comes too late for a silent start.
+    # A new member warns if the others start more than an election timeout after it.
     with Cluster(tmp_path, 3, [*PATIENT, "--heartbeat-interval", "500", "--election-timeout", "5000"]) as cluster:
         cluster.start()
         for member in cluster.list():

@@ -28,6 +28,8 @@ struct Ticker {
     private(set) var isCheckDue = false
     /// Batches that the host has not reported as durable, ascending.
     private var persisting: [Batch] = []
+    /// Since when the disk has had work and completed none of it; nil if all batches are durable.
+    private(set) var diskSilentSince: Instant?
 
     init(_ configuration: ReplicaConfiguration, now: Instant) {
         interval = configuration.tickInterval
@@ -47,6 +49,7 @@ struct Ticker {
         isCheckDue = true
         // A long apply has kept these batches from the disk.
         if pause > electionTimeout / 2 {
+            diskSilentSince = diskSilentSince.map { min(now, $0 + pause) }
             for position in persisting.indices {
                 persisting[position].since = min(now, persisting[position].since + pause)
             }
@@ -67,10 +70,10 @@ struct Ticker {
         }
     }
 
-    /// Notes the batches that were committed without this member's disk. A leader calls it after each tick.
-    mutating func committed(through commitIndex: LogIndex) {
+    /// Notes the batches that can be committed without this member's disk. A leader calls it after each tick.
+    mutating func othersReached(_ index: LogIndex) {
         for (position, batch) in persisting.enumerated() where batch.commitTime == nil {
-            guard let lastIndex = batch.lastIndex, lastIndex <= commitIndex else { continue }
+            guard let lastIndex = batch.lastIndex, lastIndex <= index else { continue }
             persisting[position].commitTime = max(lastTick, batch.since) - batch.since
         }
     }
@@ -78,7 +81,11 @@ struct Ticker {
     mutating func beginPersisting(_ sequence: UInt64, lastIndex: LogIndex?, now: Instant) {
         assert(persisting.last.map { $0.sequence < sequence } ?? true, "batch \(sequence) follows \(persisting)")
         persisting.append(Batch(sequence: sequence, lastIndex: lastIndex, since: now))
+        if diskSilentSince == nil { diskSilentSince = now }
     }
 
-    mutating func persisted(through sequence: UInt64) { persisting.removeAll { $0.sequence <= sequence } }
+    mutating func persisted(through sequence: UInt64) {
+        persisting.removeAll { $0.sequence <= sequence }
+        diskSilentSince = persisting.isEmpty ? nil : lastTick
+    }
 }
