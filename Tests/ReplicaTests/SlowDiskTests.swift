@@ -11,7 +11,8 @@ import Testing
         let cluster = try Cluster.led { $0.raft.preVote = preVote }
         cluster.crash(1)
         var disks = SlowDisks(of: slow, in: cluster, syncTicks: 25)
-        let ticks = try cluster.ticks(atMost: 400) {
+        // Without pre-vote, most elections are split, because a candidate stays unknown until its sync has ended.
+        let ticks = try cluster.ticks(atMost: preVote ? 400 : 2_000) {
             try disks.tick()
             return try cluster.replica(2).hasAppliedInTerm || cluster.replica(3).hasAppliedInTerm
         }

@@ -178,7 +178,7 @@ extension Checker {
 
     private func promise(_ id: Int64, seconds: Int64, since invoked: Nanoseconds) {
         guard seconds > 0 else { return fail("lease \(id) is granted for \(seconds) s") }
-        let until = invoked + UInt64(seconds) * second
+        let until = invoked + UInt64(seconds) * second * 1_000 / (1_000 + maxDriftPerMille)
         leases[id, default: LeaseRecord()].promisedUntil = max(leases[id]?.promisedUntil ?? 0, until)
         guard let record = leases[id] else { return }
         if let proposed = record.expiryProposed { checkExpiry(id, proposed: proposed) }

@@ -13,6 +13,8 @@ import MoonraftStateMachine
 final class Checker {
     private(set) var failure: String?
     var now: Nanoseconds = 0
+    /// A member's clock gains at most this many thousandths, and a lease can end so much earlier.
+    var maxDriftPerMille: UInt64 = 0
 
     // Consensus.
     private var leaders: [Term: MemberID] = [:]

@@ -26,7 +26,7 @@ extension Simulation {
 
     private var running: [SimulatedMember] { members.filter { $0.isRunning } }
 
-    private var addresses: [Address] { pods.isEmpty ? members.map(\.address) : pods.map(\.address) }
+    var addresses: [Address] { pods.isEmpty ? members.map(\.address) : pods.map(\.address) }
     private var leader: SimulatedMember? { running.first { $0.process?.replica.role == .leader } }
 
     private func begin(_ kind: FaultKind) {
@@ -53,9 +53,9 @@ extension Simulation {
         case .failDisk where knobs.breaksDisks: failDisk(faultRandom.pick(running))
         case .flipBit where knobs.breaksDisks: flipBit()
         case .damageLastWrite: commitWithBareMajority()
-        case .damageRecords: damageRecords()
+        case .damageRecords: damageRecords(of: (faultRandom.chance(300) ? leader : nil) ?? faultRandom.pick(running))
         case .loseDatabase: loseDatabase()
-        case .emptyDisk where knobs.emptiesDisks: emptyDisk()
+        case .emptyDisk where knobs.emptiesDisks: emptyDisk(of: faultRandom.pick(running))
         case .failDisk, .flipBit, .emptyDisk: break
         }
         // Every member that has ended, by itself or because of the fault, is restarted later.
@@ -120,9 +120,8 @@ extension Simulation {
             }
     }
 
-    private func emptyDisk() {
+    func emptyDisk(of victim: SimulatedMember) {
         guard mayLoseData else { return }
-        let victim = faultRandom.pick(running)
         stop(victim, losesPower: true)
         victim.emptyDisk()
         trace.write(now, "m\(victim.id) has an empty disk")
@@ -159,10 +158,9 @@ extension Simulation {
         if faultRandom.chance(300) { schedule(.endFault(.crashAgain(victim.id)), after: downtime + knobs.tick) }
     }
 
-    /// One record, or so many that the next entry probably needs one of them. The leader is hit more often.
-    private func damageRecords() {
+    /// One record, or so many that the next entry probably needs one of them.
+    func damageRecords(of victim: SimulatedMember) {
         guard mayLoseData else { return }
-        let victim = faultRandom.chance(300) ? leader ?? faultRandom.pick(running) : faultRandom.pick(running)
         let revisions = victim.backend.state.records.map(\.revision)
         guard !revisions.isEmpty, victim.process?.replica.raft.snapshotBeingInstalled == nil else { return }
         victim.backend.state.damaged = faultRandom.chance(700) ? revisions : [faultRandom.pick(revisions)]
@@ -235,6 +233,8 @@ extension Simulation {
     func endFault(_ end: FaultEnd) {
         switch end {
         case .restart(let id): if let member = member(id) { start(member) }
+        // These faults have already ended. Their events must not end the lasting faults of a liveness check.
+        case .resume where isQuiet, .heal where isQuiet: break
         case .resume(let id, let run):
             if let (member, process) = process(id, run) { resume(member, process) }
         case .heal(let routes):
@@ -255,6 +255,8 @@ extension Simulation {
         for member in members {
             member.disk.fault = nil
             member.isHeldDown = false
+            member.lastingFault = nil
+            member.stalledUntil = 0
             if let process = member.process { resume(member, process) } else { start(member) }
             upgradeIfNeeded(member)
         }

@@ -76,7 +76,7 @@ extension Simulation {
     }
 
     func snapshotArrives(_ transfer: SnapshotTransfer) {
-        guard let member = member(transfer.to), let process = member.process,
+        guard let member = member(transfer.to), let process = member.process, member.lastingFault != .halted,
             !network.isCut(from: address(of: transfer.from), to: member.address),
             !process.rejectedPeers.contains(transfer.from),
             process.admitted.contains(PeerRun(id: transfer.from, run: transfer.fromRun))

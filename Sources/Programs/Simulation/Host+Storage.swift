@@ -39,15 +39,15 @@ extension Simulation {
     func startLog(_ member: SimulatedMember, _ process: MemberProcess) {
         guard process.logJobsUnderWay == 0, !process.logQueue.isEmpty else { return }
         process.logJobsUnderWay = process.logQueue.count
-        let isSlow = !isQuiet && hostRandom.chance(knobs.slowSyncPerMille)
+        let isSlow = isQuiet ? member.lastingFault == .slowDisk : hostRandom.chance(knobs.slowSyncPerMille)
         schedule(
             .logDone(member.id, run: member.run),
-            after: hostRandom.within(isSlow ? knobs.slowSyncTime : knobs.syncTime))
+            after: hostRandom.within(isSlow ? knobs.slowSyncTime : hardware.disk(at: member.address, knobs).syncTime))
     }
 
     func logDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
-        if now < member.stalledUntil { return queue.schedule(.logDone(id, run: run), at: member.stalledUntil) }
+        if now < member.stalledUntil { return schedule(.logDone(id, run: run), after: knobs.tick) }
         let jobs = Array(process.logQueue.prefix(process.logJobsUnderWay))
         do {
             try write(jobs.map(\.job), process.wal)
@@ -103,11 +103,13 @@ extension Simulation {
     private func startBackend(_ member: SimulatedMember, _ process: MemberProcess) {
         guard !process.isBackendBusy, !process.backendQueue.isEmpty else { return }
         process.isBackendBusy = true
-        schedule(.backendDone(member.id, run: member.run), after: hostRandom.within(knobs.commitTime))
+        let time = hostRandom.within(hardware.disk(at: member.address, knobs).commitTime)
+        schedule(.backendDone(member.id, run: member.run), after: time)
     }
 
     func backendDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run), !process.backendQueue.isEmpty else { return }
+        if member.lastingFault == .hungDisk { return schedule(.backendDone(id, run: run), after: knobs.tick) }
         process.isBackendBusy = false
         let job = process.backendQueue.removeFirst()
         switch job {

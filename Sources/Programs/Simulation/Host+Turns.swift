@@ -28,7 +28,7 @@ extension Simulation {
         scheduleTurn(member, process)
     }
 
-    func clock(_ process: MemberProcess) -> Nanoseconds { now + process.clockOffset }
+    func clock(_ process: MemberProcess) -> Nanoseconds { process.clock.uptime(at: now) }
 
     /// Runs one turn of the replica.
     func turn(_ id: MemberID, _ run: Int) {
@@ -39,7 +39,7 @@ extension Simulation {
         let inputs = process.mailbox
         process.mailbox.removeAll(keepingCapacity: true)
         let time = clock(process)
-        replica.wallClockSecond = (replica.configuration.wallClockOffset + .nanoseconds(time)).wholeSeconds
+        replica.wallClockSecond = Int64(process.clock.wallClock(at: now) / second)
         for input in inputs { replica.handle(input, now: Instant(nanoseconds: time)) }
         if time >= replica.nextWake.nanoseconds { replica.tick(now: Instant(nanoseconds: time)) }
         var rounds = 0
@@ -55,7 +55,7 @@ extension Simulation {
         guard member.process === process else { return }
         process.hasConceded = mistake != nil && replica.serving == .otherHistory
         checkStall(of: member, process)
-        let wake = max(replica.nextWake.nanoseconds, time) - process.clockOffset
+        let wake = max(now, process.clock.time(ofUptime: max(replica.nextWake.nanoseconds, time)))
         if wake < process.scheduledWake || process.scheduledWake <= now {
             process.scheduledWake = wake
             queue.schedule(.wake(id, run: run), at: wake)

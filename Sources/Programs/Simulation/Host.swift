@@ -9,12 +9,14 @@ import MoonraftStorage
 
 extension Simulation {
     static let walDirectory = "/wal"
+    /// Longer than any fault, so members that know more are always heard in time.
+    static let joinWait = 40 * second
 
     /// Starts a member's process from the contents of its disk.
     func start(_ member: SimulatedMember) {
         guard member.fate == .alive, !member.isRunning, !member.isHeldDown else { return }
         member.run += 1
-        let clockOffset = hostRandom.within(0...1_000 * second)
+        let clock = hardware.clock(random: &hostRandom)
         let release = chooseRelease()
         // The node may also keep a file with damaged records, but that is the same as damage directly after the start.
         if !member.backend.state.damaged.isEmpty { member.loseDatabase() }
@@ -24,9 +26,9 @@ extension Simulation {
         do {
             let recovered = try Recovered(
                 machine: machine, host: SimulatedRecoveryHost(member: member), disk: member.disk,
-                options: recoveryOptions(member, release, now: now + clockOffset))
+                options: recoveryOptions(member, release, clock))
             let process = MemberProcess(
-                recovered, reader: BackendStateRecordReader(member.backend), clockOffset: clockOffset)
+                recovered, reader: BackendStateRecordReader(member.backend), clock: clock)
             guard process.replica.raft.id == member.id else {
                 return checker.fail("machine \(member.address) runs with a copy of member \(process.replica.raft.id)")
             }
@@ -105,7 +107,9 @@ extension Simulation {
         return configuration
     }
 
-    private func recoveryOptions(_ member: SimulatedMember, _ release: Release, now: Nanoseconds) -> RecoveryOptions {
+    private func recoveryOptions(_ member: SimulatedMember, _ release: Release, _ clock: SimulatedClock)
+        -> RecoveryOptions
+    {
         var raft = RaftConfiguration(id: member.id)
         raft.electionTicks = knobs.electionTicks
         raft.heartbeatTicks = knobs.heartbeatTicks
@@ -129,11 +133,10 @@ extension Simulation {
         replica.maxLogGrowthBytes = knobs.segmentBytes
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
         replica.historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
-        replica.wallClockOffset = .microseconds(wallClockMicroseconds - now / microsecond)
+        replica.wallClockOffset = .nanoseconds(clock.wallClock(at: now) - clock.uptime(at: now))
         replica.clusterVersion = "3.6.0"
         replica.activationTimeout = .seconds(3)
-        // Longer than any fault, so members that know more are always heard in time.
-        replica.joinWait = .seconds(40)
+        replica.joinWait = .nanoseconds(Self.joinWait)
         if release == .held { replica.maxFeatureLevel = .oldest }
         replica.wantedMembers = pod(of: member)?.wanted
         var options = RecoveryOptions(
@@ -141,7 +144,7 @@ extension Simulation {
             clusterID: member.clusterID,
             memberID: member.id, member: settings(of: member), walDirectory: Self.walDirectory, raft: raft,
             salt: hostRandom.next(),
-            randomSeed: hostRandom.next(), run: hostRandom.next(), now: Instant(nanoseconds: now))
+            randomSeed: hostRandom.next(), run: hostRandom.next(), now: Instant(nanoseconds: clock.uptime(at: now)))
         options.wal = wal
         options.replica = replica
         return options

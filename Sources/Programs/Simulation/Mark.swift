@@ -16,6 +16,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Lineages.
     case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherHistoryAlarm,
         revisionRaised
+    // Liveness.
+    case coreServed, coreServedWithSlowDisks, coreDissolved, coreMemberCutFromLeader, restoredMajorityServed
     // Releases.
     case upgradeEnded
     // Hashes.

@@ -1,6 +1,7 @@
-// A run has two phases. In the first, all faults may occur, and no guarantee may be violated. In the second there
-// are no faults, and the cluster must settle: one leader, equal members, no leases left, and new writes accepted.
-// The second phase finds what the first cannot: a cluster that is safe only because it makes no progress.
+// A run has three phases. In the first, all faults may occur, and no guarantee may be violated. In the second, only a
+// majority is healthy, and it must serve (LivenessCheck.swift). In the third there are no faults, and the cluster must
+// settle: one leader, equal members, no leases left, and new writes accepted.
+// The later phases find what the first cannot: a cluster that is safe only because it makes no progress.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -32,9 +33,12 @@ package struct SimulationResult: Sendable {
 extension Simulation {
     /// Once there are no faults, nothing takes this long: a replica's longest retry is a few election timeouts, the
     /// longest request timeout is 7 s, and the longest lease is 12 s.
-    var restLimit: Nanoseconds { 60 * second + 60 * knobs.electionTimeout }
+    var restLimit: Nanoseconds { 60 * second + 60 * roundTime }
 
-    /// Runs both phases.
+    /// An election timeout and a sync of the slowest disk.
+    var roundTime: Nanoseconds { knobs.electionTimeout + hardware.maxSyncTime(knobs) }
+
+    /// Runs all phases.
     package static func run(seed: UInt64, operations: Int = 400, trace: Bool = false) -> SimulationResult {
         let simulation = Simulation(seed: seed, operations: operations, isTraced: trace)
         simulation.run()
@@ -60,6 +64,7 @@ extension Simulation {
         endAllFaults()
         guard strict != nil else { return settleAfterFork() }
         issued = max(issued, knobs.operations)
+        LivenessCheck(choosingCoreOf: self)?.run()
         comeToRest()
     }
 

@@ -43,8 +43,7 @@ final class MemberProcess {
     let membership: MembershipStore
     /// Used for clients' reads. The replica has its own reader.
     let reader: BackendStateRecordReader
-    /// The value of this process's monotonic clock at the start of the simulation.
-    let clockOffset: Nanoseconds
+    let clock: SimulatedClock
 
     var mailbox: [ReplicaInput] = []
     var isTurnScheduled = false
@@ -86,13 +85,13 @@ final class MemberProcess {
     /// Since when a batch has been waiting for a stalled disk.
     var stalledSince: Nanoseconds?
 
-    init(_ recovered: Recovered, reader: BackendStateRecordReader, clockOffset: Nanoseconds) {
+    init(_ recovered: Recovered, reader: BackendStateRecordReader, clock: SimulatedClock) {
         replica = recovered.replica
         wal = recovered.wal
         incarnations = recovered.incarnationStore
         membership = recovered.membershipStore
         self.reader = reader
-        self.clockOffset = clockOffset
+        self.clock = clock
         commitIndex = replica.commitIndex
         publishedRevision = replica.machine.store.currentRevision
         confState = replica.raft.confState
@@ -134,6 +133,11 @@ final class SimulatedMember {
     var isTampered = false
     /// No write of its log completes before this time.
     var stalledUntil: Nanoseconds = 0
+    /// What it suffers from while it is outside the core of a liveness check.
+    var lastingFault: LastingFault?
+    /// The highest numbers of the writes and of the linearizable reads that have succeeded through it.
+    var lastWrite: UInt64 = 0
+    var lastRead: UInt64 = 0
     /// Counts starts. It identifies events of an earlier process.
     var run = 0
     var process: MemberProcess?

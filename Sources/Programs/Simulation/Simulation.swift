@@ -2,7 +2,8 @@
 //
 // All events happen on one thread, one after the other, and every choice comes from the seed. The same seed
 // therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Pods
-// (managed membership), Mistakes (of the operator), Rules (what holds after them), Run (the two phases and the result).
+// (managed membership), Mistakes (of the operator), Rules (what holds after them), Liveness (progress with a
+// bare majority), Run (the phases and the result).
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -63,6 +64,7 @@ package final class Simulation {
 
     let seed: UInt64
     let knobs: Knobs
+    let hardware: Hardware
     /// Nil if the operator makes no mistake.
     let mistake: Mistake?
     /// Holds the failure of the run.
@@ -130,6 +132,9 @@ package final class Simulation {
         var knobs = Knobs(random: &random, operations: operations)
         knobs.isManaged = seed % 7 == 6
         mistake?.adapt(&knobs, random: &random)
+        hardware = Hardware(random: &random, isScripted: mistake != nil)
+        hardware.adapt(&knobs)
+        checker.maxDriftPerMille = hardware.maxDriftPerMille
         self.knobs = knobs
         network = SimulatedNetwork(knobs: knobs, random: random.fork())
         hostRandom = random.fork()
@@ -155,10 +160,10 @@ package final class Simulation {
     }
 
     /// One line for the trace and for a failing seed.
-    var conditions: String { (mistake.map { "mistake=\($0) " } ?? "") + knobs.summary }
+    var conditions: String { (mistake.map { "mistake=\($0) " } ?? "") + "\(knobs.summary) \(hardware.summary)" }
 
-    /// The time of day, in microseconds since 1970. A run begins in 2027.
-    var wallClockMicroseconds: UInt64 { 1_800_000_000_000_000 + now / microsecond }
+    /// The true time of day, in microseconds since 1970.
+    var wallClockMicroseconds: UInt64 { (SimulatedClock.startOfRun + now) / microsecond }
 
     func url(of address: Address) -> String { pods.isEmpty ? "http://m\(address)" : "http://p\(address - 1)" }
 

@@ -147,10 +147,12 @@ extension Simulation {
             strict?.acknowledged(operation, result, index: applied.index, term: applied.term)
             if mistake != nil, result.error == nil { checkWrite(operation, revision: result.revision, on: member) }
             noteLeases(operation, result)
+            if result.error == nil { member.lastWrite = max(member.lastWrite, number) }
             trace.write(now, "#\(number) applied at \(applied.index), revision \(result.revision)")
             if result.error == .conflict, !isQuiet, scriptRandom.chance(700) { count(on: member) }
         case .success(.readReady(let term)):
             checkRead(on: member, process)
+            member.lastRead = max(member.lastRead, number)
             strict?.confirmed(operation, term: term, applied: process.replica.machine.appliedIndex)
             return serve(operation, member, process)
         case .success(.leaseRenewed(let seconds)):

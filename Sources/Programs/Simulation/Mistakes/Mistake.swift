@@ -7,6 +7,7 @@ enum Mistake: CaseIterable {
     case restoreBesideCluster, restoreTwice, forceInPartition
     case wrongSizes, damageBeforeShrink, restartWhileJoining
     case silentDivergence, copiedDivergence, stalledDisk, growthDuringRepair
+    case restoreWithoutMinority
 
     /// Nil for a run without a mistake.
     init?(seed: UInt64) {
@@ -18,7 +19,7 @@ enum Mistake: CaseIterable {
     private var needsManagedMembership: Bool? {
         switch self {
         case .wrongSizes, .damageBeforeShrink, .restartWhileJoining: true
-        case .growthDuringRepair: false
+        case .growthDuringRepair, .restoreWithoutMinority: false
         default: nil
         }
     }

@@ -23,6 +23,7 @@ extension Simulation {
         case .copiedDivergence: copyDivergence()
         case .stalledDisk: stallDisk()
         case .growthDuringRepair: growDuringRepair()
+        case .restoreWithoutMinority: LivenessCheck.restoreMajority(of: self)
         }
         pass(timeouts: 0...15)
     }

@@ -75,7 +75,7 @@ extension Simulation {
     func checkStall(of member: SimulatedMember, _ process: MemberProcess) {
         let replica = process.replica
         guard let since = process.stalledSince, now < member.stalledUntil,
-            now > since + knobs.requestTimeout + 2 * knobs.tick,
+            clock(process) > process.clock.uptime(at: since) + knobs.requestTimeout + 2 * knobs.tick,
             !replica.isSoleVoter
         else { return }
         if replica.serving == .stalled { marks.add(.stalled) }
