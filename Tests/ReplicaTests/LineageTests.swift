@@ -66,36 +66,61 @@ import Testing
     @Test func aSoleVoterThatOnlyElectedItselfHasNoWritesOfItsOwn() {
         var alone = log([(2, 2), (11, 3)], end: 11, leader: 2)
         let grown = log([(2, 2), (11, 3)], end: 60)
-        #expect(alone.hasOtherEntries(than: grown) && alone.hasOnlyBegunTerms(beside: grown))
-        alone.stateHash = 5
-        #expect(!alone.hasOnlyBegunTerms(beside: grown))
+        alone.lastWrite = ClientWrite(index: 10, term: 2)
+        #expect(alone.hasOtherEntries(than: grown) && !alone.hasWrites(missingFrom: grown))
+        alone.lastWrite = ClientWrite(index: 12, term: 3)
+        #expect(alone.hasWrites(missingFrom: grown))
     }
 
     @Test func aSummarySurvivesItsEncoding() {
         var summary = log([(2, 2), (11, 3)], end: 14)
-        summary.identity = Lineage().forced(at: 3, id: .max, time: 9).restored(from: [4, 5])
+        summary.identity = Lineage().forced(at: 3, id: .max, time: 9).restored(at: 5)
+        summary.identity.concededTo = 0
+        summary.lastWrite = ClientWrite(index: 12, term: 3, second: 9)
         summary.identity.needsRevisionBump = true
         #expect(summary.encoded.withUnsafeBytes { try? LineageSummary($0) } == summary)
     }
 
     @Test func ofTwoSidesWithLeadersExactlyOneLoses() {
-        var precedences: [Precedence] = []
-        for concession in [Precedence.Concession.none, .direct, .relayed] {
-            for isUnused in [false, true] {
-                for voters in 1...3 {
-                    var precedence = Precedence()
-                    precedence.concession = concession
-                    precedence.isUnused = isUnused
-                    precedence.activeVoters = voters
-                    precedences.append(precedence)
+        func states(of summary: LineageSummary) -> [DivergedPeer] {
+            let writes = [(5, 2, 1), (30, summary.appliedTerm, 1), (30, summary.appliedTerm, 9)].map(ClientWrite.init)
+            var states: [DivergedPeer] = []
+            for concession in [Precedence.Concession.none, .direct] {
+                for (isUnused, write) in [(true, ClientWrite())] + writes.map({ (false, $0) }) {
+                    for voters in 1...3 {
+                        var info = PeerInfo()
+                        info.lineage = summary
+                        info.lineage?.lastWrite = write
+                        info.precedence.concession = concession
+                        info.precedence.isUnused = isUnused
+                        info.precedence.activeVoters = voters
+                        let hello = PeerHello(peer: 1, peerInfo: info, handshake: nil)
+                        states.append(DivergedPeer(hello: hello, conflict: .fork, seenAt: .distantPast))
+                    }
                 }
             }
+            return states
         }
-        for older in precedences {
-            for younger in precedences {
-                #expect(older.loses(to: younger, isOtherOlder: false) != younger.loses(to: older, isOtherOlder: true))
+        var forced = log([(2, 2), (21, 3)], end: 40)
+        forced.identity = forced.identity.forced(at: 20, id: 8, time: 5_000_000)
+        for old in states(of: log([(2, 2)], end: 40)) {
+            for new in states(of: forced) {
+                #expect(
+                    old.prevails(over: new.precedence, new.lineage) != new.prevails(over: old.precedence, old.lineage))
             }
         }
+    }
+
+    @Test func aRestoreLacksOnlyTheWritesAfterItsBackup() {
+        var old = log([(2, 2)], end: 40)
+        var restored = log([(2, 2)], end: 90, leader: 2)
+        restored.identity = old.identity.restored(at: 20)
+        old.lastWrite = ClientWrite(index: 20, term: 2)
+        restored.lastWrite = ClientWrite(index: 1, term: 1)
+        #expect(!old.hasWrites(missingFrom: restored) && !restored.hasWrites(missingFrom: old))
+        old.lastWrite = ClientWrite(index: 21, term: 2)
+        restored.lastWrite = ClientWrite(index: 5, term: 2)
+        #expect(old.hasWrites(missingFrom: restored) && restored.hasWrites(missingFrom: old))
     }
 
     @Test func aCopyThatWasSetAsideIsReplacedOnlyByOneThatHasAllOfIt() {
@@ -143,6 +168,7 @@ import Testing
         try cluster.pass(ticks: 2)
         var hello = PeerHello(peer: 3, peerInfo: try cluster.replica(3).peerInfo, handshake: 1)
         hello.peerInfo.lineage?.termStarts = log([(2, try cluster.replica(1).term)], end: 9, leader: 5).termStarts
+        hello.peerInfo.lineage?.lastWrite = ClientWrite(index: 3, term: try cluster.replica(1).term)
         hello.peerInfo.precedence = Precedence()
         try cluster.put("a", by: 1)
         cluster.crash(3)
@@ -155,7 +181,12 @@ import Testing
         hello.peerInfo.precedence.activeVoters = 5
         try cluster.give(.receivedHello(hello), to: 1)
         #expect(try cluster.replica(1).serving == .otherHistory && cluster.put("c", by: 1).rejection == .stopped)
-        #expect(try cluster.ticks { try cluster.replica(1).serving == .yes } == 101, "the other side has stopped")
+        #expect(try cluster.ticks { try cluster.replica(1).serving == .yes } == nil, "silence changes nothing")
+
+        // It was only a deposed leader, which needs the voters of this side.
+        hello.peerInfo.precedence.activeVoters = 0
+        try cluster.give(.receivedHello(hello), to: 1)
+        #expect(try cluster.ticks { try cluster.replica(1).serving == .yes } == 1)
     }
 
     /// The member's Hello is as old as its term, so only its replica can see that the other side lacks its latest entries.

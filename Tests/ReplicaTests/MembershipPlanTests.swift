@@ -92,9 +92,27 @@ func wantedMembers(_ size: Int) -> WantedMembers {
         #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
     }
 
+    @Test func aShrinkWithAMemberDownDoesNotCostTheQuorum() {
+        var plan = plan(sizes: [1, 3, 3])
+        plan.members[1].isStopping = true
+        plan.members[2].isReachable = false
+        #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
+        plan.members[2].isReachable = true
+        #expect(plan.nextStep == nil, "a running voter objects")
+    }
+
+    @Test func aStaleJoinRequestDoesNotReplaceAVoterThatGoesDown() {
+        var management = Management(wanted: wantedMembers(3), electionTimeout: .seconds(1))
+        let all = plan(sizes: [3, 3, 3]).members.map(\.member)
+        management.receive(request(2), now: .second(1))
+        #expect(management.openRequests(now: .second(1), responding: all) { _ in false }.isEmpty)
+        #expect(management.openRequests(now: .second(2), responding: all.dropLast()) { _ in false }.isEmpty)
+        management.receive(request(2), now: .second(2))
+        #expect(management.openRequests(now: .second(2), responding: all.dropLast()) { _ in false } == [2: request(2)])
+    }
+
     @Test func aVoterThatIsDownCountsAgainstAShrink() {
         var one = plan(sizes: [1, 3, 3])
-        one.members[1].isStopping = true
         one.members[2].isReachable = false
         #expect(one.nextStep == nil)
         var two = plan(sizes: [2, 2, 5, 5, 5])

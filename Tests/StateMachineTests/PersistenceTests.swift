@@ -73,6 +73,7 @@ import Testing
                 "meta consistent_index \(number(12))",
                 "meta currentRevision \(number(2))",
                 "meta newestCommand [\(FeatureLevel.oldest.rawValue)]",
+                "meta lastWrite [8, 12, 16, 1, 24, 255, 255, 255, 255, 255, 255, 255, 255, 127, 32, 12]",
                 "meta term \(number(1))",
             ])
         var records = 0

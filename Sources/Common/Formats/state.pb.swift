@@ -45,6 +45,32 @@ package nonisolated struct Format_RaiseFeatureLevel: Sendable {
   package init() {}
 }
 
+/// A history stops serving in favour of another one, or serves again.
+package nonisolated struct Format_Concede: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The id of the history that concedes.
+  package var history: UInt64 = 0
+
+  /// The id of the one that goes on; absent to serve again.
+  package var winner: UInt64 {
+    get {_winner ?? 0}
+    set {_winner = newValue}
+  }
+  /// Returns true if `winner` has been explicitly set.
+  package var hasWinner: Bool {self._winner != nil}
+  /// Clears the value of `winner`. Subsequent reads from it will return its default value.
+  package mutating func clearWinner() {self._winner = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _winner: UInt64? = nil
+}
+
 /// The first leader of a history assigns its id.
 package nonisolated struct Format_BeginHistory: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -801,7 +827,16 @@ package nonisolated struct Format_HistoryIdentity: Sendable {
 
   package var firstRevision: Int64 = 0
 
-  package var parentMembers: [UInt64] = []
+  package var backupIndex: UInt64 = 0
+
+  package var concededTo: UInt64 {
+    get {_concededTo ?? 0}
+    set {_concededTo = newValue}
+  }
+  /// Returns true if `concededTo` has been explicitly set.
+  package var hasConcededTo: Bool {self._concededTo != nil}
+  /// Clears the value of `concededTo`. Subsequent reads from it will return its default value.
+  package mutating func clearConcededTo() {self._concededTo = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -818,6 +853,8 @@ package nonisolated struct Format_HistoryIdentity: Sendable {
   }
 
   package init() {}
+
+  fileprivate var _concededTo: UInt64? = nil
 }
 
 /// Key "termStarts" of bucket "meta".
@@ -963,47 +1000,95 @@ package nonisolated struct Format_Incarnation: Sendable {
 }
 
 /// What a copy of the data shows about its past. It is part of each Hello, and of a copy that was set aside.
-package nonisolated struct Format_HistorySummary: Sendable {
+package nonisolated struct Format_HistorySummary: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var identity: Format_HistoryIdentity {
-    get {_identity ?? Format_HistoryIdentity()}
-    set {_identity = newValue}
+    get {_storage._identity ?? Format_HistoryIdentity()}
+    set {_uniqueStorage()._identity = newValue}
   }
   /// Returns true if `identity` has been explicitly set.
-  package var hasIdentity: Bool {self._identity != nil}
+  package var hasIdentity: Bool {_storage._identity != nil}
   /// Clears the value of `identity`. Subsequent reads from it will return its default value.
-  package mutating func clearIdentity() {self._identity = nil}
+  package mutating func clearIdentity() {_uniqueStorage()._identity = nil}
 
   package var termStarts: Format_TermStarts {
-    get {_termStarts ?? Format_TermStarts()}
-    set {_termStarts = newValue}
+    get {_storage._termStarts ?? Format_TermStarts()}
+    set {_uniqueStorage()._termStarts = newValue}
   }
   /// Returns true if `termStarts` has been explicitly set.
-  package var hasTermStarts: Bool {self._termStarts != nil}
+  package var hasTermStarts: Bool {_storage._termStarts != nil}
   /// Clears the value of `termStarts`. Subsequent reads from it will return its default value.
-  package mutating func clearTermStarts() {self._termStarts = nil}
+  package mutating func clearTermStarts() {_uniqueStorage()._termStarts = nil}
 
-  package var appliedIndex: UInt64 = 0
+  package var appliedIndex: UInt64 {
+    get {_storage._appliedIndex}
+    set {_uniqueStorage()._appliedIndex = newValue}
+  }
 
-  package var appliedTerm: UInt64 = 0
+  package var appliedTerm: UInt64 {
+    get {_storage._appliedTerm}
+    set {_uniqueStorage()._appliedTerm = newValue}
+  }
 
-  package var revision: Int64 = 0
+  package var revision: Int64 {
+    get {_storage._revision}
+    set {_uniqueStorage()._revision = newValue}
+  }
 
-  package var stateHash: UInt32 = 0
+  package var stateHash: UInt32 {
+    get {_storage._stateHash}
+    set {_uniqueStorage()._stateHash = newValue}
+  }
 
-  package var lastIndex: UInt64 = 0
+  package var lastIndex: UInt64 {
+    get {_storage._lastIndex}
+    set {_uniqueStorage()._lastIndex = newValue}
+  }
 
-  package var lastTerm: UInt64 = 0
+  package var lastTerm: UInt64 {
+    get {_storage._lastTerm}
+    set {_uniqueStorage()._lastTerm = newValue}
+  }
+
+  /// Absent before release 0.7.
+  package var lastWrite: Format_ClientWrite {
+    get {_storage._lastWrite ?? Format_ClientWrite()}
+    set {_uniqueStorage()._lastWrite = newValue}
+  }
+  /// Returns true if `lastWrite` has been explicitly set.
+  package var hasLastWrite: Bool {_storage._lastWrite != nil}
+  /// Clears the value of `lastWrite`. Subsequent reads from it will return its default value.
+  package mutating func clearLastWrite() {_uniqueStorage()._lastWrite = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _identity: Format_HistoryIdentity? = nil
-  fileprivate var _termStarts: Format_TermStarts? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// The last log entry with which a client has changed anything.
+package nonisolated struct Format_ClientWrite: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var index: UInt64 = 0
+
+  package var term: UInt64 = 0
+
+  /// Seconds since 1970.
+  package var second: Int64 = 0
+
+  /// In the database: the applied index at which this was stored. Release 0.6 applies entries and leaves it as it is.
+  package var appliedIndex: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// Key "times" of bucket "meta".
@@ -1086,6 +1171,45 @@ nonisolated extension Format_RaiseFeatureLevel: SwiftProtobuf.Message, SwiftProt
 
   package static func ==(lhs: Format_RaiseFeatureLevel, rhs: Format_RaiseFeatureLevel) -> Bool {
     if lhs.level != rhs.level {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_Concede: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Concede"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}history\0\u{1}winner\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.history) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self._winner) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.history != 0 {
+      try visitor.visitSingularUInt64Field(value: self.history, fieldNumber: 1)
+    }
+    try { if let v = self._winner {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_Concede, rhs: Format_Concede) -> Bool {
+    if lhs.history != rhs.history {return false}
+    if lhs._winner != rhs._winner {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2387,7 +2511,7 @@ nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Format_HistoryIdentity: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryIdentity"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}cause\0\u{3}began_at\0\u{1}ancestors\0\u{3}fork_index\0\u{3}owes_revision\0\u{3}first_revision\0\u{3}parent_members\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}cause\0\u{3}began_at\0\u{1}ancestors\0\u{3}fork_index\0\u{3}owes_revision\0\u{3}first_revision\0\u{4}\u{2}backup_index\0\u{3}conceded_to\0\u{c}\u{8}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2402,13 +2526,18 @@ nonisolated extension Format_HistoryIdentity: SwiftProtobuf.Message, SwiftProtob
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.forkIndex) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.owesRevision) }()
       case 7: try { try decoder.decodeSingularInt64Field(value: &self.firstRevision) }()
-      case 8: try { try decoder.decodeRepeatedUInt64Field(value: &self.parentMembers) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.backupIndex) }()
+      case 10: try { try decoder.decodeSingularUInt64Field(value: &self._concededTo) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.id != 0 {
       try visitor.visitSingularUInt64Field(value: self.id, fieldNumber: 1)
     }
@@ -2430,9 +2559,12 @@ nonisolated extension Format_HistoryIdentity: SwiftProtobuf.Message, SwiftProtob
     if self.firstRevision != 0 {
       try visitor.visitSingularInt64Field(value: self.firstRevision, fieldNumber: 7)
     }
-    if !self.parentMembers.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.parentMembers, fieldNumber: 8)
+    if self.backupIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.backupIndex, fieldNumber: 9)
     }
+    try { if let v = self._concededTo {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 10)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2444,7 +2576,8 @@ nonisolated extension Format_HistoryIdentity: SwiftProtobuf.Message, SwiftProtob
     if lhs.forkIndex != rhs.forkIndex {return false}
     if lhs.owesRevision != rhs.owesRevision {return false}
     if lhs.firstRevision != rhs.firstRevision {return false}
-    if lhs.parentMembers != rhs.parentMembers {return false}
+    if lhs.backupIndex != rhs.backupIndex {return false}
+    if lhs._concededTo != rhs._concededTo {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2785,7 +2918,133 @@ nonisolated extension Format_Incarnation: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistorySummary"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{3}state_hash\0\u{3}last_index\0\u{3}last_term\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{3}state_hash\0\u{3}last_index\0\u{3}last_term\0\u{3}last_write\0")
+
+  fileprivate class _StorageClass {
+    var _identity: Format_HistoryIdentity? = nil
+    var _termStarts: Format_TermStarts? = nil
+    var _appliedIndex: UInt64 = 0
+    var _appliedTerm: UInt64 = 0
+    var _revision: Int64 = 0
+    var _stateHash: UInt32 = 0
+    var _lastIndex: UInt64 = 0
+    var _lastTerm: UInt64 = 0
+    var _lastWrite: Format_ClientWrite? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _identity = source._identity
+      _termStarts = source._termStarts
+      _appliedIndex = source._appliedIndex
+      _appliedTerm = source._appliedTerm
+      _revision = source._revision
+      _stateHash = source._stateHash
+      _lastIndex = source._lastIndex
+      _lastTerm = source._lastTerm
+      _lastWrite = source._lastWrite
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._identity) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._termStarts) }()
+        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedIndex) }()
+        case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
+        case 5: try { try decoder.decodeSingularInt64Field(value: &_storage._revision) }()
+        case 6: try { try decoder.decodeSingularUInt32Field(value: &_storage._stateHash) }()
+        case 7: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastIndex) }()
+        case 8: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastTerm) }()
+        case 9: try { try decoder.decodeSingularMessageField(value: &_storage._lastWrite) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._identity {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._termStarts {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      if _storage._appliedIndex != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._appliedIndex, fieldNumber: 3)
+      }
+      if _storage._appliedTerm != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._appliedTerm, fieldNumber: 4)
+      }
+      if _storage._revision != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._revision, fieldNumber: 5)
+      }
+      if _storage._stateHash != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._stateHash, fieldNumber: 6)
+      }
+      if _storage._lastIndex != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._lastIndex, fieldNumber: 7)
+      }
+      if _storage._lastTerm != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._lastTerm, fieldNumber: 8)
+      }
+      try { if let v = _storage._lastWrite {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_HistorySummary, rhs: Format_HistorySummary) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._identity != rhs_storage._identity {return false}
+        if _storage._termStarts != rhs_storage._termStarts {return false}
+        if _storage._appliedIndex != rhs_storage._appliedIndex {return false}
+        if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
+        if _storage._revision != rhs_storage._revision {return false}
+        if _storage._stateHash != rhs_storage._stateHash {return false}
+        if _storage._lastIndex != rhs_storage._lastIndex {return false}
+        if _storage._lastTerm != rhs_storage._lastTerm {return false}
+        if _storage._lastWrite != rhs_storage._lastWrite {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ClientWrite"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0\u{1}term\0\u{1}second\0\u{3}applied_index\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2793,60 +3052,36 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._identity) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._termStarts) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.appliedIndex) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.appliedTerm) }()
-      case 5: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
-      case 6: try { try decoder.decodeSingularUInt32Field(value: &self.stateHash) }()
-      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.lastIndex) }()
-      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.lastTerm) }()
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.second) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.appliedIndex) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._identity {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._termStarts {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 1)
+    }
+    if self.term != 0 {
+      try visitor.visitSingularUInt64Field(value: self.term, fieldNumber: 2)
+    }
+    if self.second != 0 {
+      try visitor.visitSingularInt64Field(value: self.second, fieldNumber: 3)
+    }
     if self.appliedIndex != 0 {
-      try visitor.visitSingularUInt64Field(value: self.appliedIndex, fieldNumber: 3)
-    }
-    if self.appliedTerm != 0 {
-      try visitor.visitSingularUInt64Field(value: self.appliedTerm, fieldNumber: 4)
-    }
-    if self.revision != 0 {
-      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 5)
-    }
-    if self.stateHash != 0 {
-      try visitor.visitSingularUInt32Field(value: self.stateHash, fieldNumber: 6)
-    }
-    if self.lastIndex != 0 {
-      try visitor.visitSingularUInt64Field(value: self.lastIndex, fieldNumber: 7)
-    }
-    if self.lastTerm != 0 {
-      try visitor.visitSingularUInt64Field(value: self.lastTerm, fieldNumber: 8)
+      try visitor.visitSingularUInt64Field(value: self.appliedIndex, fieldNumber: 4)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Format_HistorySummary, rhs: Format_HistorySummary) -> Bool {
-    if lhs._identity != rhs._identity {return false}
-    if lhs._termStarts != rhs._termStarts {return false}
+  package static func ==(lhs: Format_ClientWrite, rhs: Format_ClientWrite) -> Bool {
+    if lhs.index != rhs.index {return false}
+    if lhs.term != rhs.term {return false}
+    if lhs.second != rhs.second {return false}
     if lhs.appliedIndex != rhs.appliedIndex {return false}
-    if lhs.appliedTerm != rhs.appliedTerm {return false}
-    if lhs.revision != rhs.revision {return false}
-    if lhs.stateHash != rhs.stateHash {return false}
-    if lhs.lastIndex != rhs.lastIndex {return false}
-    if lhs.lastTerm != rhs.lastTerm {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -144,6 +144,9 @@ extension Replica {
         membership.retryChanges()
         backend.schedule.applied(bytes: 0)
         let requester = proposals.takeChange(index: entry.index, term: entry.term, tag: logged.tag)
+        if isInForce, logged.list != nil, logged.tag != .managed {
+            machine.lastWrite = ClientWrite(index: entry.index, term: entry.term)
+        }
         if isInForce { membershipChanged() }
         if logged.list != nil {
             effects.applied.append(

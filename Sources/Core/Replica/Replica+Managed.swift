@@ -20,7 +20,8 @@ extension Replica {
     func manageMembers(_ now: Instant) {
         guard let wanted = membership.management.wanted else { return }
         var plan = MembershipPlan(wanted: wanted, leader: raft.id, members: machine.members.map(observe))
-        plan.requests = membership.management.openRequests(now: now, isRemoved: machine.isRemoved)
+        let up = machine.members.filter { isReachable($0.id) }
+        plan.requests = membership.management.openRequests(now: now, responding: up, isRemoved: machine.isRemoved)
         if let learner = plan.members.first(where: \.member.isLearner) {
             plan.isLearnerStalled = membership.management.isStalled(
                 learner: learner.id, isReachable: learner.isReachable, now: now)
@@ -36,32 +37,21 @@ extension Replica {
 
     private func observe(_ member: Member) -> MembershipPlan.Observed {
         let known = member.id == raft.id ? peerInfo : participation.info(of: member.id)
-        var reported = known ?? PeerInfo()
-        if known == nil {
-            reported.isStopping = otherVoters.contains {
-                participation.info(of: $0)?.stoppedVoters.contains(member.id) == true
-            }
-        }
+        let stopped = otherVoters.compactMap(participation.info).flatMap(\.stoppedVoters)
         return MembershipPlan.Observed(
             member: member, isReachable: isReachable(member.id),
             isCaughtUp: raft.hasReplicated(membership.management.caughtUpIndex, to: member.id),
-            isStopping: reported.isStopping,
-            wanted: reported.wanted, isVerified: integrity.comparison.verified.contains(member.id))
+            isStopping: known?.isStopping ?? stopped.contains(member.id),
+            wanted: known?.wanted ?? WantedMembers.Summary(),
+            isVerified: integrity.comparison.verified.contains(member.id))
     }
 
     /// - Returns: what was begun, for the log; nil if there is nothing to report yet.
     private func perform(_ step: MembershipPlan.Step) -> String? {
         switch step {
-        case .add(let request):
-            let member = Member(id: request.id, name: "", peerURLs: request.peerURLs, clientURLs: [], isLearner: true)
-            return propose(.add(member), "adding \(request.peerURLs.joined(separator: ",")) as a learner")
-        case .promote(let id): return propose(.promote(id), "promoting \(view.describe(id)), which has caught up")
-        case .remove(let id, .lostData):
-            return propose(.remove(id), "replacing \(view.describe(id)), which lost its data")
-        case .remove(let id, .stalled):
-            return propose(.remove(id), "removing \(view.describe(id)), a learner that is silent while others wait")
-        case .remove(let id, .unwanted(let size)):
-            return propose(.remove(id), "removing \(view.describe(id)), which is not among the \(size) wanted members")
+        case .add, .promote, .remove:
+            guard let (change, text) = step.change(describe: view.describe) else { return nil }
+            return propose(change) ? text : nil
         case .verify:
             guard integrity.comparison.requestVerification() else { return nil }
             return "a shrink waits until the members have verified their databases"
@@ -72,12 +62,11 @@ extension Replica {
         }
     }
 
-    private func propose(_ change: MembershipChange, _ text: String) -> String? {
+    private func propose(_ change: MembershipChange) -> Bool {
         let list = ChangeList([change])
-        guard machine.checkMembership(change) == nil, let encoded = list.encoded,
-            (try? raft.proposeConfigChange(ConfigChange(list.steps, context: EntryTag.managed.bytes + encoded))) != nil
-        else { return nil }
-        return text
+        guard machine.checkMembership(change) == nil, let encoded = list.encoded else { return false }
+        let proposal = ConfigChange(list.steps, context: EntryTag.managed.bytes + encoded)
+        return (try? raft.proposeConfigChange(proposal)) != nil
     }
 
     // MARK: A stop that waits

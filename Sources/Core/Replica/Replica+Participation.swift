@@ -14,9 +14,6 @@ extension Replica {
     /// What this member's state and log show about its past; nil while it has no state.
     package var lineageSummary: LineageSummary? { machine.lineageSummary(with: raft.log) }
 
-    /// The peer URLs of the members of other lineages that this one has met recently.
-    package var divergedPeerURLs: [String] { participation.divergedPeerURLs }
-
     /// What only an operator can do to make this member serve; nil if there is nothing.
     package var advice: String? { participation.advice }
 
@@ -24,7 +21,7 @@ extension Replica {
     package var serving: Serving {
         if participation.isEvicted { return .evicted }
         if isRepairing { return .repairing }
-        if !participation.mayServe { return .otherHistory }
+        if !participation.mayServe || machine.hasConceded { return .otherHistory }
         if isStalled { return .stalled }
         if machine.lineage.needsRevisionBump { return .awaitingRevision }
         if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .awaitingMigration }
@@ -100,8 +97,7 @@ extension Replica {
     /// Tells the peers what this member has applied. Needed after the entries that decide whether two members agree: the
     /// first of a term or of a lineage, and membership changes.
     func announceLineage() {
-        let summary = lineageSummary
-        announce { $0.lineage = summary }
+        announce { [lineageSummary] in $0.lineage = lineageSummary }
     }
 
     /// Handles a message that Raft has rejected.
@@ -133,31 +129,29 @@ extension Replica {
         id == raft.id || (liveness.isConnected(id) && !participation.ignores(id) && raft.confState.contains(id))
     }
 
-    private var connectedVoters: Int { raft.confState.voters.count(where: isConnected) }
-
     private var hasLostQuorum: Bool {
         guard raft.leader == nil, !raft.confState.voters.isEmpty, !participation.isWaiting else { return false }
         let waited = configuration.tickInterval * leadership.leaderlessTicks
         return waited > configuration.electionTimeout * Self.lostQuorumTimeouts
-            && connectedVoters <= raft.confState.voters.count / 2
-    }
-
-    private var precedence: Precedence {
-        var precedence = Precedence()
-        precedence.isUnused = machine.isUnused
-        // A sole voter is as good as elected. And a follower may not reach all voters of its leader's quorum.
-        if raft.leader != nil || isSoleVoter {
-            precedence.activeVoters = max(connectedVoters, raft.confState.voters.count / 2 + 1)
-        }
-        return precedence
+            && raft.confState.voters.count(where: isConnected) <= raft.confState.voters.count / 2
     }
 
     /// Decides whether this side may serve. Runs at each tick, and whenever something that it depends on has changed.
     func reviewPrecedence(_ now: Instant) {
         let couldServe = participation.mayServe
-        // `isConnected` reads `participation`, which must not overlap with its change.
+        let view = participation.hasDivergedPeers ? view : nil
         let connected = raft.confState.members.filter(isConnected)
-        effects.handshakes += participation.review(precedence, isConnected: connected.contains, now: now)
+        let precedence = Precedence(raft, machine, connected: connected)
+        let isLeader = precedence.hasLeader && (raft.role == .leader || isSoleVoter)
+        // The first write of a term may be the first that another lineage lacks.
+        if peerInfo.lineage?.lastWrite?.term ?? 0 < machine.lastWrite.term { announceLineage() }
+        effects.handshakes += participation.review(precedence, isLeader: isLeader, connected: connected, view, now: now)
+        // An entry that is not applied yet may be this very command.
+        if let view, isLeader, hasAppliedInTerm, machine.appliedIndex == raft.lastIndex, mayUse(.version07) {
+            let winner = participation.divergedPeers.lastingWinner(view, isUnused: machine.isUnused)
+            let lineage = machine.lineage
+            if winner != lineage.concededTo { proposeOwn([Command.concede(lineage, to: winner)], now: now) }
+        }
         if couldServe, !participation.mayServe {
             rejectRequests(.stopped)
         } else if !couldServe, participation.mayServe {
@@ -170,7 +164,7 @@ extension Replica {
     }
 
     private var currentAdvice: String? {
-        if !participation.mayServe { return participation.concession(view) }
+        if !participation.mayServe { return view.concession(to: participation.divergedPeers.winner) }
         if isStalled {
             return "the disk of this member does not respond; see \"A disk hangs\" in \(MemberView.mistakesPage)"
         }

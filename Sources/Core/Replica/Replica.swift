@@ -71,8 +71,7 @@ package final class Replica {
         peerInfo.maxFeatureLevel = configuration.maxFeatureLevel
         peerInfo.membershipIndex = raft.appliedIndex
         peerInfo.lineage = machine.lineageSummary(with: raft.log)
-        peerInfo.precedence.isUnused = machine.isUnused
-        peerInfo.precedence.activeVoters = raft.confState.voters == [raft.id] && !raft.confState.isJoint ? 1 : 0
+        peerInfo.precedence = Precedence(raft, machine, connected: [raft.id])
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
         ticker = Ticker(configuration, now: now)

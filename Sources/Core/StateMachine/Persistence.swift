@@ -2,8 +2,10 @@
 // buckets and the applied index, so a crash can never separate an index from the state that belongs to it (etcd
 // issue 13766).
 
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftWire
 
 /// What the backend must write in one transaction: first the records, then the deletions, then the bucket changes.
 package struct PendingCommit: Sendable {
@@ -114,6 +116,9 @@ extension StateMachine {
             changes.append(meta(StateKey.timers, timers.encoded))
             persistence.frozenTimers = timers
         }
+        var write = lastWrite.proto
+        write.appliedIndex = appliedIndex
+        changes.append(meta(StateKey.lastWrite, write.encoded))
         if lineage != persistence.frozenLineage {
             changes.append(meta(StateKey.history, lineage.encoded))
             persistence.frozenLineage = lineage

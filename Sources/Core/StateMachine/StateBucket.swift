@@ -13,6 +13,7 @@
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
 //   meta             history                          Lineage/Lineage.swift; absent in data from before 0.6
+//   meta             lastWrite                        Lineage/ClientWrite.swift; absent in data from before 0.7
 //   meta             termStarts                       Lineage/TermStarts.swift
 //   meta             times                            Lineage/RevisionTimes.swift; absent below feature level 0.6
 //   meta             origin                           8 bytes big endian: the member whose database this one descends from
@@ -70,6 +71,7 @@ package enum StateKey {
     package static let importing = "import"
     package static let importedFrom = "importedFrom"
     package static let history = "history"
+    package static let lastWrite = "lastWrite"
     package static let termStarts = "termStarts"
     package static let times = "times"
     package static let origin = "origin"

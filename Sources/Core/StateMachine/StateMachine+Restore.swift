@@ -1,5 +1,6 @@
 // Loads the state machine from the backend, at a start or from the snapshot of another member.
 
+import MoonraftFormats
 import MoonraftMVCC
 
 /// Why the state cannot be restored: the backend holds something that this version does not write.
@@ -34,6 +35,7 @@ extension StateMachine {
         confState = []
         forcedMembershipIndex = 0
         lineage = Lineage()
+        lastWrite = ClientWrite()
         termStarts = TermStarts()
         times = RevisionTimes()
         origin = 0
@@ -64,6 +66,7 @@ extension StateMachine {
     private func restoreMeta(from buckets: some StateReader) throws(RestoreError) -> StoredMeta {
         var meta = StoredMeta()
         var levelNumber: UInt32 = 0
+        var write = Format_ClientWrite()
         try buckets.read(.meta) { key, value in
             switch String(decoding: key, as: UTF8.self) {
             case StateKey.leaseClock:
@@ -72,6 +75,9 @@ extension StateMachine {
             case StateKey.featureLevel:
                 guard value.count == 1 else { return false }
                 levelNumber = UInt32(value[0])
+            case StateKey.lastWrite:
+                guard let stored: Format_ClientWrite = try? decodeProto(value) else { return false }
+                write = stored
             case StateKey.timers:
                 guard let table = try? TimerTable(value) else { return false }
                 timers = table
@@ -100,6 +106,10 @@ extension StateMachine {
         confState = meta.confState
         forcedMembershipIndex = meta.forcedMembershipIndex
         lineage = meta.lineage
+        lastWrite =
+            write.appliedIndex == appliedIndex
+            ? ClientWrite(proto: write)
+            : ClientWrite(index: appliedIndex, term: appliedTerm, second: times.latestSecond)
         // A restore by release 0.5 begins a new log, but keeps the term starts of the old one.
         if meta.termStarts.precede(index: appliedIndex, term: appliedTerm) { termStarts = meta.termStarts }
         origin = meta.origin

@@ -51,6 +51,9 @@ package final class StateMachine {
     package var lineage = Lineage()
     /// Each turn asks this. Through `lineage`, another module would copy the whole value.
     package var isLineagePending: Bool { lineage.isPending }
+    package var hasConceded: Bool { lineage.concededTo != nil }
+    /// It may differ between members: in data that release 0.6 has written, the last applied entry stands in for it.
+    package var lastWrite = ClientWrite()
     package internal(set) var termStarts = TermStarts()
     package internal(set) var times = RevisionTimes()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
@@ -110,12 +113,18 @@ package final class StateMachine {
         if let second = Command.second(of: data) { times.note(second: second, revision: store.currentRevision) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
+        let revisionBefore = store.currentRevision
         let result = data.withUnsafeBytes { entry in
             do throws(ApplyError) {
                 return try apply(entry, now: now)
             } catch {
                 return ApplyResult(error: error, revision: store.currentRevision)
             }
+        }
+        // A write over the quota is carried out although it fails.
+        let changesKeys = store.currentRevision != revisionBefore
+        if changesKeys || result.error == nil, Command.isClientWrite(data, changesKeys: changesKeys) {
+            lastWrite = ClientWrite(index: index, term: term, second: times.latestSecond)
         }
         guard hasReadDamage else { return result }
         hasFailedOnDamage = result.error == .dataLoss
@@ -161,6 +170,7 @@ package final class StateMachine {
         case .clusterVersion: try applyClusterVersion(command.body)
         case .memberURLs: try applyMemberURLs(command.body)
         case .beginHistory: try applyBeginHistory(command.body)
+        case .concede: try applyConcede(command.body)
         case .raiseFeatureLevel: try applyRaiseFeatureLevel(command.body)
         case .authenticate: try applyAuthenticate(command.body)
         case .importData: try applyImport(command.body, now: now)

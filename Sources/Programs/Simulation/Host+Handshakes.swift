@@ -25,6 +25,7 @@ extension Simulation {
         else { return }
         var hello = hello(of: dialler, own)
         hello.isOfOtherCluster = own.clusterID != process.clusterID
+        hello.hasOtherToken = dialler.isStaging != acceptor.isStaging
         let refusal: Refusal
         if hello.isOfOtherCluster {
             refusal = .otherCluster
@@ -55,6 +56,7 @@ extension Simulation {
         case .otherCluster:
             hello.peer = target
             hello.isOfOtherCluster = true
+            hello.hasOtherToken = dialler.isStaging != acceptor.isStaging
         case .removed:
             guard acceptor.id == target || hello.peerInfo.knowsLaterMembership(than: own.replica.peerInfo) else {
                 break

@@ -3,6 +3,7 @@
 import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftStateMachine
 
 extension Simulation {
     private static let surveyInterval = 3 * second
@@ -17,12 +18,13 @@ extension Simulation {
         process.replica.campaign()
     }
 
-    /// Asks again while a member has conceded, and while it is alone although it wants others.
+    /// Asks again while a member has conceded, is alone, or belongs to a forced cluster.
     func repeatSurvey(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         schedule(.survey(id, run: run), after: Self.surveyInterval)
         let hasConceded = process.replica.serving == .otherHistory
-        guard hasConceded || (!pods.isEmpty && process.replica.isSoleVoter), !process.isPaused else { return }
+        let isForced = process.replica.machine.lineage.cause == .force
+        guard hasConceded || isForced || process.replica.isSoleVoter, !process.isPaused else { return }
         for hello in survey(member, process, includesSpares: hasConceded) { post(.receivedHello(hello), to: member) }
     }
 
@@ -34,8 +36,11 @@ extension Simulation {
             else { return nil }
             var hello = hello(of: peer, other)
             hello.isOfOtherCluster = other.clusterID != process.clusterID
-            let listsThisMember = other.replica.machine.members.contains { $0.peerURLs == [url(of: member.address)] }
-            return !hello.isOfOtherCluster || listsThisMember || address <= listed ? hello : nil
+            hello.hasOtherToken = member.isStaging != peer.isStaging
+            if !hello.isOfOtherCluster, other.rejectedPeers.contains(member.id) {
+                post(.receivedHello(self.hello(of: member, process)), to: peer)
+            }
+            return hello
         }
     }
 }

@@ -131,6 +131,8 @@ final class SimulatedMember {
     var isHeldDown = false
     /// Whether the operator has replaced or changed its data directory.
     var isTampered = false
+    /// Whether it has another cluster token than the members of the first bootstrap.
+    var isStaging = false
     /// No write of its log completes before this time.
     var stalledUntil: Nanoseconds = 0
     /// What it suffers from while it is outside the core of a liveness check.

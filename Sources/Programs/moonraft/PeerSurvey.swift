@@ -6,6 +6,7 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftReplica
 import MoonraftSettings
+import MoonraftStateMachine
 import MoonraftThreads
 import NIOCore
 
@@ -15,13 +16,15 @@ final class PeerSurvey {
     private static let interval: Duration = .seconds(3)
 
     private let node: Node
+    private let peers: PeerWiring
     private let requester: JoinRequester
     private let identity: PeerIdentity
     private var nextRound: Instant = .distantPast
 
-    init(_ node: Node, _ settings: NodeConfiguration, tls: PeerTLS, loop: any EventLoop) {
+    init(_ node: Node, _ settings: NodeConfiguration, tls: PeerTLS, peers: PeerWiring) {
+        self.peers = peers
         self.node = node
-        requester = JoinRequester(PeerConfiguration(settings, tls), loop: loop)
+        requester = JoinRequester(PeerConfiguration(settings, tls), loop: peers.loop)
         var identity = PeerWiring.identity(settings)
         // A waiting process knows no hosts. In a join request without an id, this member's own certificate is enough.
         identity.asksToJoin = settings.cluster.isManaged
@@ -35,14 +38,13 @@ final class PeerSurvey {
 
     /// Asks again while this member has conceded, is alone, or belongs to a forced cluster. The members that a force has
     /// dropped may have gone on, and removed this one. Does not wait.
-    ///
-    /// - Parameter members: the peer URLs of the members, which this one dials anyway.
-    func repeatIfNeeded(_ settings: NodeConfiguration, isForced: Bool, members: @autoclosure () -> [String]) {
+    func repeatIfNeeded(_ settings: NodeConfiguration) {
         let hasConceded = node.status.serving == .otherHistory
-        guard hasConceded || isForced || node.status.isSoleVoter.load(ordering: .relaxed),
+        guard hasConceded || peers.lineage?.cause == .force || node.status.isSoleVoter.load(ordering: .relaxed),
             Instant.now >= nextRound
         else { return }
-        _ = ask(settings, includesSpares: hasConceded, except: members())
+        // This member dials its own peers anyway.
+        _ = ask(settings, includesSpares: hasConceded, except: peers.lookup().members.flatMap(\.peerURLs))
     }
 
     private func ask(_ settings: NodeConfiguration, includesSpares: Bool, except members: [String] = [])
@@ -51,23 +53,11 @@ final class PeerSurvey {
         nextRound = Instant.now + Self.interval
         let wanted = settings.cluster.wantedMembers
         let named = wanted?.entries.flatMap(\.peerURLs) ?? node.options.initialMembers.flatMap(\.peerURLs)
-        // The other side stops dialling this member once it has removed it.
-        let divergedPeers =
-            node.status.serving == .otherHistory ? node.status.availability.divergedPeerURLs.withLock { $0 } : []
-        // A spare, or an address in a list of initial members that nobody maintains, may belong to an unrelated cluster.
-        let trusted = wanted == nil ? divergedPeers : named + divergedPeers
         let spares = includesSpares ? wanted?.spares.flatMap(\.peerURLs) ?? [] : []
         let own = identity.peerURLs + node.options.ownPeerURLs
-        let urls = Set(named + divergedPeers + spares).subtracting(own + members).sorted()
-        return requester.survey(urls, as: identity).map { [node] responses in
-            for response in responses {
-                var hello = response.hello
-                hello.isOfOtherCluster = response.clusterID != node.clusterID
-                let listsThisMember = response.members.contains { $0.peerURLs.contains(where: own.contains) }
-                if !hello.isOfOtherCluster || listsThisMember || trusted.contains(response.url) {
-                    node.receivedHello(hello)
-                }
-            }
+        let urls = Set(named + spares).subtracting(own + members).sorted()
+        return requester.survey(urls, as: identity, member: peers.memberIdentity(settings)).map { [node] hellos in
+            for hello in hellos { node.receivedHello(hello) }
         }
     }
 }

@@ -49,11 +49,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement = PluginAgreement(plugins, logger: logger)
         rates = plugins.environment.rates
         rates.setMembers(node.members.count)
-        var identity = Self.identity(settings)
+        var identity = memberIdentity(settings)
         identity.plugins = plugins.fingerprints
-        identity.clusterID = node.clusterID
-        identity.memberID = node.memberID
-        identity.peerInfo = node.peerInfo
         identity.run = .random(in: 1 ... .max)
         let transport = try PeerTransport(
             identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
@@ -77,6 +74,15 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func setPlugins(_ plugins: PluginSet) {
         agreement.changed(plugins)
         current?.setPlugins(plugins.fingerprints)
+    }
+
+    /// This member as its peers know it.
+    func memberIdentity(_ settings: NodeConfiguration) -> PeerIdentity {
+        var identity = Self.identity(settings)
+        identity.clusterID = node.clusterID
+        identity.memberID = node.memberID
+        identity.peerInfo = peerInfo.withLock { $0 }
+        return identity
     }
 
     /// The lineage of this member's data; nil while it has none.

@@ -115,7 +115,7 @@ final class RunningNode {
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         peers.serveQueries(server.peerQueryHandler)
-        survey = PeerSurvey(node, settings, tls: peerTLS, loop: peers.loop)
+        survey = PeerSurvey(node, settings, tls: peerTLS, peers: peers)
         try survey?.askBeforeServing(settings)
         node.start(
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
@@ -193,9 +193,7 @@ final class RunningNode {
         if loaded.configuration.cluster.isManaged {
             ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
         }
-        survey?.repeatIfNeeded(
-            watch.loaded.configuration, isForced: peers.lineage?.cause == .force,
-            members: peers.lookup().members.flatMap(\.peerURLs))
+        survey?.repeatIfNeeded(watch.loaded.configuration)
         reloader.followVolumes()
         users?.follow { server.waitUntilCaughtUp(seconds: 1) }
     }

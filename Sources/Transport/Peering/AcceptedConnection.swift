@@ -170,6 +170,7 @@ final class AcceptedConnection: PeerConnectionOwner {
                 // A member that joined later, or one of another lineage, may know whether this member is still valid.
                 var stranger = hello.forReplica()
                 stranger.isOfOtherCluster = error.code == .clusterMismatch
+                stranger.hasOtherToken = hello.sender.clusterToken != own.clusterToken
                 context.inbox.introduced(stranger)
             }
             return reject(error, purpose: hello.purpose, hello.sender.memberID)
@@ -236,7 +237,9 @@ final class AcceptedConnection: PeerConnectionOwner {
             welcome.sender.clusterID = cluster.clusterID
             welcome.members = cluster.members
             welcome.hasLeader = cluster.hasLeader
-            if hello.sender.asksToJoin, [0, own.clusterID, Formation.unknownCluster].contains(hello.sender.clusterID) {
+            if hello.sender.asksToJoin, hello.sender.clusterToken == own.clusterToken,
+                [0, own.clusterID, Formation.unknownCluster].contains(hello.sender.clusterID)
+            {
                 context.inbox.received(JoinRequest(id: sender, peerURLs: hello.sender.peerURLs))
             }
             state = .ending(since: .now())

@@ -81,22 +81,26 @@ package final class JoinRequester {
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { Dictionary($0) { first, _ in first } }
     }
 
-    /// What the member at a URL has said about itself.
-    package struct SurveyResponse: Sendable {
-        package let url: String
-        package let clusterID: UInt64
-        package let members: [Member]
-        package let hello: PeerHello
-    }
-
-    /// Asks all URLs at once. The future succeeds within the dial timeout, with the responses of those that are members.
-    package func survey(_ urls: [String], as identity: PeerIdentity) -> EventLoopFuture<[SurveyResponse]> {
+    /// Asks all URLs at once. The future succeeds within the dial timeout, with the Hellos of those that are members.
+    ///
+    /// - Parameter member: the identity that the asking process has in its cluster.
+    package func survey(_ urls: [String], as identity: PeerIdentity, member: PeerIdentity) -> EventLoopFuture<
+        [PeerHello]
+    > {
         let responses = urls.map { url in
-            welcome(at: url, as: identity).map { welcome -> SurveyResponse? in
+            let peer = resolvePeer(url, with: resolver, loop: loop)
+            let timeout = configuration.connectTimeout
+            return lookup(peer, as: identity, configuration, timeout: timeout).map {
+                [configuration] welcome -> PeerHello? in
                 if welcome.sender.asksToJoin { return nil }
-                return SurveyResponse(
-                    url: url, clusterID: welcome.sender.clusterID, members: welcome.members, hello: welcome.forReplica()
-                )
+                var hello = welcome.forReplica()
+                hello.isOfOtherCluster = welcome.sender.clusterID != member.clusterID
+                hello.hasOtherToken = welcome.sender.clusterToken != member.clusterToken
+                // A peer that has removed this member no longer dials it. It rejects this Hello, but learns the lineage from it.
+                if !hello.isOfOtherCluster, !welcome.members.contains(where: { $0.id == member.memberID }) {
+                    _ = lookup(peer, as: member, purpose: .control, configuration, timeout: timeout)
+                }
+                return hello
             }.recover { _ in nil }
         }
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { $0.compactMap(\.self) }
@@ -124,12 +128,14 @@ extension Formation.Response {
 
 /// Connects to a peer and returns its welcome.
 private func lookup(
-    _ peer: EventLoopFuture<ResolvedPeer>, as identity: PeerIdentity, _ configuration: PeerConfiguration,
+    _ peer: EventLoopFuture<ResolvedPeer>, as identity: PeerIdentity, purpose: PeerPurpose = .lookup,
+    _ configuration: PeerConfiguration,
     timeout: TimeAmount
 ) -> EventLoopFuture<Hello> {
     let loop = peer.eventLoop
     return loop.flatSubmit {
-        let dialog = LookupExchange(identity: identity, result: loop.makePromise())
+        let dialog = LookupExchange(
+            hello: Hello(purpose: purpose, sender: identity, targetID: 0), result: loop.makePromise())
         dialPeer(peer, configuration: configuration).whenComplete { result in
             switch result {
             case .success(let connection): dialog.begin(connection)
@@ -167,12 +173,12 @@ private struct LookupFailure: Error, CustomStringConvertible {
 /// One request and its response. Used only on the event loop.
 private final class LookupExchange: PeerConnectionOwner {
     let result: EventLoopPromise<Hello>
-    private let identity: PeerIdentity
+    private let hello: Hello
     private var connection: PeerConnection?
     private var isEnded = false
 
-    init(identity: PeerIdentity, result: EventLoopPromise<Hello>) {
-        self.identity = identity
+    init(hello: Hello, result: EventLoopPromise<Hello>) {
+        self.hello = hello
         self.result = result
     }
 
@@ -183,7 +189,7 @@ private final class LookupExchange: PeerConnectionOwner {
         }
         self.connection = connection
         connection.attach(self)
-        connection.send(.hello, Hello(purpose: .lookup, sender: identity, targetID: 0).encoded())
+        connection.send(.hello, hello.encoded())
     }
 
     func received(

@@ -118,7 +118,8 @@ struct Hello: Equatable {
     /// What the replica needs to know of this Hello.
     func forReplica(handshake: UInt64? = nil) -> PeerHello {
         var hello = PeerHello(peer: sender.memberID, peerInfo: sender.peerInfo, handshake: handshake)
-        hello.hasLeader = hasLeader
+        // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
+        if sender.peerInfo.lineage == nil, hasLeader { hello.peerInfo.precedence.activeVoters = 2 }
         hello.peerURLs = sender.asMember.peerURLs
         return hello
     }

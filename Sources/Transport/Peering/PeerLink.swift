@@ -249,6 +249,7 @@ final class PeerLink: PeerConnectionOwner {
         if rejection.code == .clusterMismatch {
             hello.peer = id
             hello.isOfOtherCluster = true
+            hello.hasOtherToken = peer.clusterToken != own.clusterToken
             context.inbox.introduced(hello)
         } else if peer.clusterID == own.clusterID, own.memberID == response.targetID, !peer.asksToJoin {
             // Only the member that was dialled, or its successor, may say that this member was removed. The replica decides

@@ -54,13 +54,12 @@ def test_old_members_that_win_against_a_restored_one_raise_an_alarm_for_its_writ
     ids = site.form(3)
     written = write(restored, b"key/old/")
     backup = site.back_up("backup.db")
-    for member in site[:3]:
-        member.kill()
     restored.lose_volume()
+    restored.cut_off()
     run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", restored.name])
     written.update(write(restored.spawn(), b"key/restored/"))
-    via.spawn()
-    third.spawn()
+    written.update(write(third, b"key/meanwhile/"))
+    restored.reconnect()
     restored.serves_nobody("other_history", "a backup was restored")
     until(lambda: alarms(via) == corrupt(ids["m1"]))
 
@@ -150,7 +149,36 @@ def test_a_forced_member_concedes_although_the_others_have_removed_it_and_no_lon
         until(lambda: client.call("Cluster.MemberRemove", ID=ids["m1"]))
     forced.reconnect()
     forced.serves_nobody("other_history", "a new cluster was forced")
+    until(lambda: alarms(via) == corrupt(ids["m1"]))
     assert via.is_ready()
+
+    for member in site[:3]:
+        member.kill()
+    forced.flags.remove("--force-new-cluster")
+    forced.spawn().serves_nobody("other_history", '"Two histories"')
+    forced.stop()
+    forced.flags.append("--force-new-cluster")
+    assert len(read(forced.spawn(), b"key/alone/")) == 3
+
+
+@pytest.mark.long
+@BOTH
+def test_old_members_without_writes_do_not_undo_a_recovery(tmp_path, is_managed):
+    site = Site(tmp_path, is_managed)
+    site.form(3)
+    survivor, *old = site[:3]
+    written = write(survivor, b"key/before/")
+    survivor.stop()
+    survivor.cut_off()
+    survivor.flags += ["--cluster.force-new-cluster-on", "m1"] if is_managed else ["--force-new-cluster"]
+    written.update(write(survivor.spawn(), b"key/after/"))
+    assert read(old[0], b"key/after/") == {}
+    survivor.reconnect()
+    for member in old:
+        says(member, "permanently removed")
+    if is_managed:
+        site.settle(3)
+    assert read(survivor, b"key/") == written and alarms(survivor) == set()
 
 
 @pytest.mark.parametrize("size, is_managed", [(1, True), pytest.param(3, False, marks=pytest.mark.long),

@@ -31,8 +31,10 @@ package struct ForcedCluster {
         }
         meta.confState = ConfState(voters: [own.id]).encoded
         meta.forcedMembershipIndex = lastIndex
-        // A member that was alone already, and keeps its whole log, continues its lineage.
-        if !dropped.isEmpty || hasLostEntries { meta.lineage = meta.lineage.forced(at: lastIndex, id: id, time: time) }
+        // A member that was alone already, and keeps its whole log, continues its lineage unless that has conceded.
+        if !dropped.isEmpty || hasLostEntries || meta.lineage.concededTo != nil {
+            meta.lineage = meta.lineage.forced(at: lastIndex, id: id, time: time)
+        }
         changes =
             dropped.flatMap { [StoredState.noMember($0), StoredState.removedMember($0, isRemoved: true)] }
             + [StoredState.member(own), StoredState.removedMember(own.id, isRemoved: false)] + meta.changes

@@ -55,7 +55,8 @@ package enum Serving: UInt8, CaseIterable, Sendable {
             Command.kind(of: entry)?.changesClientData != true
         // The other members still apply what this one forwards. It must delete the keys of the lock calls that it ends.
         case .repairing, .stalled: Command.origin(of: entry) == .core
-        case .otherHistory, .evicted: false
+        case .otherHistory: Command.kind(of: entry) == .concede
+        case .evicted: false
         }
     }
 

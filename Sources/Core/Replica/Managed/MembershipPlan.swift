@@ -121,9 +121,12 @@ struct MembershipPlan {
         let summary = wanted.summary(ofFirst: size)
         let staying = electorate.filter { stays($0, at: size) }
         func agrees(_ voter: Observed) -> Bool { voter.isReachable && voter.wanted == summary }
+        guard !staying.isEmpty, staying.allSatisfy(agrees) else { return false }
         // A stopping voter cannot object, but it can agree.
-        return !staying.isEmpty && staying.allSatisfy(agrees)
-            && isQuorum(voters.filter { !$0.isStopping || agrees($0) }, agrees)
+        if isQuorum(voters.filter { !$0.isStopping || agrees($0) }, agrees) { return true }
+        // The quorum would end with the voters that are stopping. If only surplus ones do, and nobody objects, the shrink saves it.
+        return electorate.allSatisfy(agrees)
+            && isQuorum(voters) { agrees($0) || ($0.isReachable && $0.isStopping && !stays($0, at: size)) }
     }
 
     private var agreedSize: Int? {
@@ -150,5 +153,23 @@ struct MembershipPlan {
         else { return nil }
         if next.id != leader { return next.member.isLearner || areStayingMembersVerified(at: size) ? step : .verify }
         return electorate.first { stays($0, at: size) && $0.isCaughtUp }.map { .handOver(to: $0.id) }
+    }
+}
+
+extension MembershipPlan.Step {
+    /// The change that this step proposes, with its words for the log; nil if it changes no member.
+    func change(describe: (MemberID) -> String) -> (MembershipChange, String)? {
+        switch self {
+        case .add(let request):
+            let member = Member(id: request.id, name: "", peerURLs: request.peerURLs, clientURLs: [], isLearner: true)
+            return (.add(member), "adding \(request.peerURLs.joined(separator: ",")) as a learner")
+        case .promote(let id): return (.promote(id), "promoting \(describe(id)), which has caught up")
+        case .remove(let id, .lostData): return (.remove(id), "replacing \(describe(id)), which lost its data")
+        case .remove(let id, .stalled):
+            return (.remove(id), "removing \(describe(id)), a learner that is silent while others wait")
+        case .remove(let id, .unwanted(let size)):
+            return (.remove(id), "removing \(describe(id)), which is not among the \(size) wanted members")
+        case .verify, .handOver: return nil
+        }
     }
 }

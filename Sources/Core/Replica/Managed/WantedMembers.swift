@@ -41,6 +41,11 @@ package struct WantedMembers: Equatable, Sendable {
         zip(entries, other.entries).allSatisfy(==)
     }
 
+    /// Whether a peer's list may be this one with another size. A list that goes beyond the spares cannot be checked.
+    func mayBeResized(to other: Summary) -> Bool {
+        other.size > size + spares.count || other == WantedMembers(entries + spares).summary(ofFirst: other.size)
+    }
+
     package var size: Int { entries.count }
 
     package var summary: Summary { summary(ofFirst: size) }

@@ -14,40 +14,61 @@ struct DivergedPeer: Equatable {
         case beginning
     }
 
-    var id: MemberID
-    var incarnation: UInt64
-    /// Its member and addresses, for messages.
-    var name: String
+    var hello: PeerHello
     var conflict: Conflict
-    /// Whether it has this member's cluster id.
-    var isOfSameCluster: Bool
-    var precedence: Precedence
-    /// Nil for a release before 0.6.
-    var lineage: LineageSummary?
-    var isOlder: Bool
     var seenAt: Instant
-    /// Whether its id is a voter of this member's membership.
-    var isVoter = false
-    var peerURLs: [String] = []
-    var permittedFeatureLevel = FeatureLevel.oldest
 
-    /// Whether the diverged peer holds writes that the operator may not know to be missing. A restore drops the later
-    /// writes of its parent on purpose, so of other clusters only a restored one counts, and only if it has accepted writes.
+    var id: MemberID { hello.peer }
+    var precedence: Precedence { hello.peerInfo.precedence }
+    /// Release 0.5 shows none, and counts as the oldest.
+    var lineage: LineageSummary { hello.peerInfo.lineage ?? LineageSummary() }
+    var isServing: Bool { precedence.hasLeader && !precedence.hasConceded }
+
     func hasWrites(missingFrom own: LineageSummary) -> Bool {
-        guard let lineage, !precedence.isUnused else { return false }
-        if isOfSameCluster { return !own.contains(lineage) && !lineage.hasOnlyBegunTerms(beside: own) }
-        return conflict == .fork && !isOlder && lineage.identity.id != 0
-            && lineage.revision > lineage.identity.firstRevision
+        !precedence.isUnused && lineage.hasWrites(missingFrom: own)
     }
 
-    /// Whether this member's side has the quorum that the diverged peer would need. A deposed leader counts its voters
-    /// for a while, and can win a comparison. That concession must not stand, because the diverged peer will never lead again.
-    fileprivate func isOutvoted(by own: Precedence) -> Bool {
-        conflict == .entries && isVoter && own.hasLeader && !precedence.hasLeader
+    /// Whether this member's side must stop serving. Both sides evaluate this function. An outdated Hello can only hide writes
+    /// of its sender, so it delays a concession and does not cause one.
+    func prevails(over side: Precedence, _ own: LineageSummary) -> Bool {
+        let isOlder = lineage.isOlder(than: own)
+        // If both have conceded, they have counted each other's voters at different moments.
+        if precedence.hasConceded { return side.hasConceded && isOlder }
+        guard precedence.hasLeader else { return side.isUnused && !precedence.isUnused }
+        // Otherwise each restart of a member could move the clients to the other lineage.
+        if side.concession == .direct { return true }
+        if side.isUnused != precedence.isUnused { return side.isUnused }
+        // Without a leader only serializable reads are left. Clients would take them for an earlier state of the other side.
+        guard side.hasLeader else { return conflict != .beginning }
+        // Release 0.6 does not compare writes, and must come to the same result.
+        if lineage.lastWrite != nil {
+            let theirs = Claim(of: lineage, against: own)
+            let ours = Claim(of: own, against: lineage)
+            if theirs != ours { return theirs > ours }
+        }
+        return precedence.activeVoters == side.activeVoters ? isOlder : precedence.activeVoters > side.activeVoters
     }
 }
 
-/// The other lineages that this member has met recently, and whether it may serve beside them.
+/// What clients lose if a lineage is given up for another.
+private enum Claim: Comparable {
+    case nothing
+    /// Writes from before the operator replaced the lineage by a force or a restore.
+    case abandonedWrites
+    case writes
+
+    init(of own: LineageSummary, against other: LineageSummary) {
+        let inherited = own.identity.isChild(of: other.identity, by: .force) ? own.identity.forkIndex : 0
+        if let write = own.lastWrite, write.index > inherited, own.hasWrites(missingFrom: other) {
+            let isReplaced = other.identity.ancestors.contains(own.identity.id)
+            self = isReplaced && write.second < other.identity.beganAt / 1_000_000 ? .abandonedWrites : .writes
+        } else {
+            self = .nothing
+        }
+    }
+}
+
+/// The other lineages that this member has met recently.
 struct DivergedPeers {
     /// A member dials again within two seconds, so a diverged peer is forgotten soon after its process has stopped.
     static let lifetime: Duration = .seconds(10)
@@ -56,16 +77,12 @@ struct DivergedPeers {
 
     /// In the order in which they were first met, so the message for the operator does not change.
     private(set) var all: [DivergedPeer] = []
-    private(set) var concession = Precedence.Concession.none
-    /// The diverged peer that keeps this member from serving. Nil for a relayed concession.
+    /// The diverged peer that keeps this member from serving, as it was when it last prevailed.
     private(set) var winner: DivergedPeer?
-
-    /// Each proposal asks. It is stored, because computing it would copy all of `Participation` out of the replica.
-    private(set) var mayServe = true
 
     /// - Returns: whether the process was not known as a diverged peer.
     mutating func meet(_ diverged: DivergedPeer) -> Bool {
-        if let position = all.firstIndex(where: { $0.id == diverged.id && $0.incarnation == diverged.incarnation }) {
+        if let position = all.firstIndex(where: { $0.hello.isOfSameDirectory(as: diverged.hello) }) {
             all[position] = diverged
             return false
         }
@@ -74,23 +91,40 @@ struct DivergedPeers {
         return true
     }
 
-    mutating func forget(_ id: MemberID, incarnation: UInt64) {
-        all.removeAll { $0.id == id && $0.incarnation == incarnation }
+    mutating func forget(_ hello: PeerHello) { all.removeAll { $0.hello.isOfSameDirectory(as: hello) } }
+
+    /// - Parameter view: nil if there are no diverged peers.
+    mutating func decide(_ side: Precedence, _ view: MemberView?, now: Instant) {
+        all.removeAll { now > $0.seenAt + Self.lifetime }
+        let previous = winner.take()
+        guard let view, let own = view.lineage else { return }
+        winner = all.first { $0.prevails(over: side, own) }
+        // A concession outlasts an election on the other side.
+        if winner == nil, side.concession == .direct, let previous, now <= previous.seenAt + Self.lifetime,
+            !hasWithdrawn(previous.lineage.identity.id, view)
+        {
+            winner = previous
+        }
     }
 
-    /// Whether the messages of a peer must not reach Raft. With any other conflict, a clone may have the id of a
-    /// peer of this lineage.
-    func hasOtherEntries(_ id: MemberID) -> Bool { all.contains { $0.id == id && $0.conflict == .entries } }
+    /// The value that `Lineage.concededTo` should have. Only a leader asks.
+    func lastingWinner(_ view: MemberView, isUnused: Bool) -> UInt64? {
+        guard let own = view.lineage else { return nil }
+        if let recorded = own.identity.concededTo {
+            return winner == nil && hasWithdrawn(recorded, view) ? nil : recorded
+        }
+        guard let winner, winner.isServing, winner.hasWrites(missingFrom: own) else { return nil }
+        // A new or restored cluster that nobody has used only waits until the operator has stopped the old one.
+        let isFresh = isUnused || (own.identity.cause == .restore && !own.hasWrites(missingFrom: winner.lineage))
+        return isFresh ? nil : winner.lineage.identity.id
+    }
 
-    /// - Parameter hasPeerConceded: whether a connected member of this side has conceded directly.
-    mutating func decide(_ own: Precedence, hasPeerConceded: Bool, now: Instant) {
-        defer { mayServe = concession == .none && winner == nil }
-        all.removeAll { now > $0.seenAt + Self.lifetime }
-        winner = all.first { !$0.isOutvoted(by: own) && own.loses(to: $0.precedence, isOtherOlder: $0.isOlder) }
-        concession = winner != nil ? .direct : hasPeerConceded ? .relayed : .none
-        guard concession == .none, !own.hasLeader else { return }
-        // Without a leader only serializable reads are left. Clients would take them for an earlier state of the lineage
-        // that goes on, if the two share their past.
-        winner = all.first { $0.conflict != .beginning && $0.precedence.hasLeader && !$0.precedence.hasConceded }
+    /// Whether a lineage has shown that it will not go on, so that a concession to it would stop both sides. Either it has conceded
+    /// too, or it needs the quorum that this side has: a deposed leader counts its voters for a while.
+    private func hasWithdrawn(_ id: UInt64, _ view: MemberView) -> Bool {
+        all.contains { peer in
+            let isOutvoted = peer.conflict == .entries && view.confState.isVoter(peer.id) && !peer.precedence.hasLeader
+            return peer.lineage.identity.id == id && (peer.precedence.hasConceded || isOutvoted)
+        }
     }
 }

@@ -67,20 +67,21 @@ extension MemberView {
 
     /// What is the matter with a diverged peer, for either side.
     func conflict(with diverged: DivergedPeer) -> String {
-        switch diverged.conflict {
+        let name = ([describe(diverged.id)] + diverged.hello.peerURLs.prefix(1)).joined(separator: " at ")
+        return switch diverged.conflict {
         case .entries:
-            "\(diverged.name) has committed other entries than this member: a majority has voted with older copies of its data"
+            "\(name) has committed other entries than this member: a majority has voted with older copies of its data"
         case .fork:
-            "another cluster counts this member as its own, or was made from its cluster: \(diverged.name) belongs to another "
+            "another cluster counts this member as its own, or was made from its cluster: \(name) belongs to another "
                 + "history, because a backup was restored or a new cluster was forced"
         case .beginning:
-            "another cluster counts this member as its own: \(diverged.name) belongs to a history that began separately"
+            "another cluster counts this member as its own: \(name) belongs to a history that began separately"
         }
     }
 
-    /// Why this member serves nobody. `winner` is nil if only a peer has met the other lineage.
+    /// Why this member serves nobody. `winner` is nil if this member is not in contact with it.
     func concession(to winner: DivergedPeer?) -> String {
-        let cause = winner.map(conflict) ?? "another member of this cluster has met another history of it"
+        let cause = winner.map(conflict) ?? "this cluster has met another history of its data"
         return """
             \(cause). Only one history may serve clients, and that is the other one. This member keeps its data, up to \
             entry \(lineage?.appliedIndex ?? 0), and may have the only copy of some writes. Decide which side to keep; see \

@@ -42,6 +42,14 @@ extension StateMachine {
         var summary = lineageSummary
         summary?.lastIndex = log.lastIndex
         summary?.lastTerm = log.lastTerm
+        // Another member may have acknowledged a write that this one has not applied.
+        for index in stride(from: log.lastIndex, to: max(appliedIndex, log.snapshotIndex), by: -1) {
+            guard let entry = log.entry(at: index), entry.kind == .normal,
+                Command.isClientWrite(entry.data, changesKeys: true)
+            else { continue }
+            summary?.lastWrite = ClientWrite(index: index, term: entry.term, second: times.latestSecond)
+            break
+        }
         return summary
     }
 }

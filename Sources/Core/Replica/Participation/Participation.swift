@@ -1,7 +1,7 @@
 // Decides with whom this member exchanges messages, and whether it takes part at all.
 //
 // Every peer shows its data directory (IncarnationTable.swift) and its lineage (`LineageSummary`) in its Hello. A peer
-// with another lineage is a diverged peer: the two exchange nothing, and at most one side serves (Precedence.swift).
+// with another lineage is a diverged peer: the two exchange nothing, and at most one side serves (DivergedPeers.swift).
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -25,13 +25,15 @@ struct Participation {
     private var reported: [MemberID: PeerInfo] = [:]
     /// Nil once this member takes part.
     private var wait: BootstrapWait?
-    private var divergedPeers = DivergedPeers()
+    private(set) var divergedPeers = DivergedPeers()
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool
     /// When this member starts the first election of a new cluster; nil if it does not.
     private var firstElectionAt: Instant?
     /// What only an operator can do to make this member serve; nil if there is nothing.
     private(set) var advice: String?
+    /// False while another lineage goes on in place of this one. It is stored, because each proposal asks.
+    private(set) var mayServe = true
 
     init(peerInfo: PeerInfo, beganEmpty: Bool) {
         self.peerInfo = peerInfo
@@ -39,10 +41,7 @@ struct Participation {
     }
 
     var isWaiting: Bool { peerInfo.isWaiting }
-    /// False while another lineage goes on in place of this one.
-    @inline(__always) var mayServe: Bool { divergedPeers.mayServe }
     var hasDivergedPeers: Bool { !divergedPeers.all.isEmpty }
-    var divergedPeerURLs: [String] { divergedPeers.all.flatMap(\.peerURLs) }
 
     /// The members for which this new voter has been waiting for a while; nil if there are none.
     var overdueMembers: [MemberID]? { wait?.isReported == true ? wait?.awaited : nil }
@@ -50,13 +49,13 @@ struct Participation {
     /// The last Hello of a peer; nil if there was none.
     func info(of peer: MemberID) -> PeerInfo? { reported[peer] }
 
-    /// Whether the messages of a peer must be dropped.
-    func ignores(_ peer: MemberID) -> Bool { divergedPeers.hasOtherEntries(peer) }
+    /// Whether the messages of a peer must be dropped. With any other conflict, a clone may have the id of a good peer.
+    func ignores(_ peer: MemberID) -> Bool { divergedPeers.all.contains { $0.id == peer && $0.conflict == .entries } }
 
     /// The level that a diverged peer permits; nil if `peer` has not diverged. Such a peer is never admitted, and
     /// must not keep the cluster from the level that has the alarm about it.
     func permittedFeatureLevel(ofDivergedPeer peer: MemberID) -> FeatureLevel? {
-        divergedPeers.all.first { $0.id == peer && $0.isOfSameCluster }?.permittedFeatureLevel
+        divergedPeers.all.first { $0.id == peer && !$0.hello.isOfOtherCluster }?.hello.peerInfo.permittedFeatureLevel
     }
 
     /// Disconnects the peers that were admitted before the cluster rose above what they support. Their next Hello is rejected.
@@ -65,9 +64,6 @@ struct Participation {
         for peer in outdated { reported[peer] = nil }
         return outdated.map(HandshakeEffect.disconnect)
     }
-
-    /// Why this member serves nobody, and the way out; nil if no other lineage keeps it from serving.
-    func concession(_ view: MemberView) -> String? { mayServe ? nil : view.concession(to: divergedPeers.winner) }
 
     /// The members of other lineages that hold writes which `lineage` lacks.
     ///
@@ -87,16 +83,22 @@ struct Participation {
 
     /// Decides again whether this side may serve, and announces its precedence.
     ///
+    /// Only a leader concedes for its side, because a follower may not know all writes. A follower stops only itself.
+    ///
     /// - Parameters:
-    ///   - precedence: of this side; its concession is ignored.
-    ///   - isConnected: whether this member is in contact with a peer.
-    mutating func review(_ precedence: Precedence, isConnected: (MemberID) -> Bool, now: Instant) -> [HandshakeEffect] {
-        var precedence = precedence
-        precedence.concession = divergedPeers.concession
-        let hasPeerConceded = reported.contains { $0.value.precedence.concession == .direct && isConnected($0.key) }
-        divergedPeers.decide(precedence, hasPeerConceded: hasPeerConceded, now: now)
-        precedence.concession = divergedPeers.concession
-        return announce { $0.precedence = precedence }
+    ///   - precedence: of this side, with the concession that its log has recorded.
+    ///   - view: nil if there are no diverged peers.
+    mutating func review(
+        _ precedence: Precedence, isLeader: Bool, connected: [MemberID], _ view: MemberView?, now: Instant
+    ) -> [HandshakeEffect] {
+        var side = precedence
+        if isLeader, side.hasConceded || peerInfo.precedence.concession == .direct { side.concession = .direct }
+        divergedPeers.decide(side, view, now: now)
+        side = precedence
+        if connected.contains(where: { reported[$0]?.precedence.concession == .direct }) { side.concession = .relayed }
+        if isLeader, divergedPeers.winner != nil { side.concession = .direct }
+        mayServe = !side.hasConceded && divergedPeers.winner == nil
+        return announce { $0.precedence = side }
     }
 
     /// - Returns: whether the advice has changed.
@@ -113,11 +115,11 @@ struct Participation {
     mutating func receive(_ hello: PeerHello, _ view: MemberView, now: Instant) -> Decision {
         var decision = Decision()
         let check = PeerCheck(hello: hello, own: peerInfo, view: view)
-        let diverged = check.conflict.map { check.divergedPeer($0, now: now) }
+        let diverged = check.conflict.map { DivergedPeer(hello: hello, conflict: $0, seenAt: now) }
         if let diverged {
             meet(diverged, check, &decision)
-        } else if !hello.isOfOtherCluster {
-            divergedPeers.forget(hello.peer, incarnation: hello.peerInfo.incarnation)
+        } else {
+            divergedPeers.forget(hello)
             if hello.rejection == .removed, check.directoryMismatch == nil {
                 decision.effects += leave(
                     "the member has been permanently removed from the cluster: \(view.describe(hello.peer)) has applied its removal"
@@ -146,19 +148,20 @@ struct Participation {
         // The diverged peer may need this member's latest entry to see the conflict too.
         decision.effects += announce { $0.lineage = check.view.lineage }
         // A process that was admitted can turn out to have another beginning. Its clone, which was not, must not disconnect it.
-        let wasAdmitted = diverged.isOfSameCluster && reported[diverged.id]?.incarnation == diverged.incarnation
-        if diverged.conflict == .entries || (diverged.conflict == .beginning && wasAdmitted) {
+        let wasAdmitted = reported[diverged.id]?.incarnation == check.hello.peerInfo.incarnation
+        if diverged.conflict == .entries || wasAdmitted {
             reported[diverged.id] = nil
             // It has to dial again. Each attempt then shows both sides that the other one still runs.
             if check.hello.handshake == nil { decision.effects.append(.disconnect(diverged.id)) }
         }
         if check.isOutdated(beside: diverged) {
             decision.effects += leave(
-                check.view.outgrownDirectory(reportedBy: diverged.id, appliedIndex: diverged.lineage?.appliedIndex ?? 0)
+                check.view.outgrownDirectory(reportedBy: diverged.id, appliedIndex: diverged.lineage.appliedIndex)
             )
         } else if check.acceptsRemoval(by: diverged) {
             decision.effects += leave(
-                "the member has been permanently removed from the cluster; reported by \(diverged.name)")
+                "the member has been permanently removed from the cluster; reported by \(check.view.describe(diverged.id))"
+            )
         }
     }
 

@@ -14,38 +14,37 @@ struct PeerCheck {
     private var theirs: PeerInfo { hello.peerInfo }
 
     /// How the peer's lineage differs from this member's. Nil if it does not, if one of the two has none yet, or if the
-    /// peer belongs to an unrelated cluster.
+    /// peer belongs to another cluster.
     var conflict: DivergedPeer.Conflict? {
         guard let lineage = view.lineage, !own.isWaiting, !theirs.isWaiting, theirs.membershipIndex > 0 else {
             return nil
         }
-        let isRelated = theirs.lineage?.identity.isRelated(to: lineage.identity) == true
-        if hello.isOfOtherCluster {
-            if isRelated || isOneRestoredFromTheOther { return .fork }
-            // Any cluster may dial an address that one of its members once had.
-            return view.wanted?.allURLs.contains(where: hello.peerURLs.contains) == true ? .beginning : nil
-        }
-        if let other = theirs.lineage, !other.identity.isSame(as: lineage.identity) {
-            let isForced = lineage.identity.cause == .force || other.identity.cause == .force
-            return isRelated || isForced ? .fork : .beginning
+        if hello.isOfOtherCluster, !standsForThisCluster { return nil }
+        let other = theirs.lineage?.identity ?? lineage.identity
+        if hello.isOfOtherCluster || !other.isSame(as: lineage.identity) {
+            return other.ancestors.isEmpty && lineage.identity.ancestors.isEmpty ? .beginning : .fork
         }
         if directoryMismatch != nil { return .beginning }
         return theirs.lineage?.hasOtherEntries(than: lineage) == true ? .entries : nil
     }
 
-    /// Recognizes a parent that has no id, because an earlier release or etcd has made the backup.
-    private var isOneRestoredFromTheOther: Bool {
-        let theirMembers = theirs.incarnations.entries.map(\.id)
-        return view.lineage?.identity.parentMembers.contains(where: theirMembers.contains) == true
-            || theirs.lineage?.identity.parentMembers.contains { view.member($0) != nil } == true
+    /// Whether a process with another cluster id was set up as this cluster: with its token, and in the place of its members. The
+    /// id alone does not say, because it is random with managed membership, and otherwise changes with the list of members.
+    private var standsForThisCluster: Bool {
+        if let wanted = view.wanted {
+            return !hello.hasOtherToken && wanted.allURLs.contains(where: hello.peerURLs.contains)
+                && wanted.mayBeResized(to: theirs.wanted)
+        }
+        // The id of an initial member follows from the token and its URLs.
+        let ours = Set(own.incarnations.entries.map(\.id) + [view.id])
+        let others = Set(theirs.incarnations.entries.map(\.id) + [hello.senderID])
+        return ours.isSubset(of: others) || others.isSubset(of: ours)
     }
 
     /// Whether this sole voter has elected itself on an old volume, and no client has written to it.
     func isOutdated(beside other: DivergedPeer) -> Bool {
-        guard view.isSoleVoter, other.conflict == .entries, other.precedence.activeVoters > 1,
-            let theirs = other.lineage
-        else { return false }
-        return view.lineage?.hasOnlyBegunTerms(beside: theirs) == true
+        view.isSoleVoter && other.conflict == .entries && other.precedence.activeVoters > 1
+            && view.lineage?.hasWrites(missingFrom: other.lineage) == false
     }
 
     /// Whether the peer knows that this member's id has taken part with another data directory.
@@ -108,26 +107,10 @@ struct PeerCheck {
         )
     }
 
-    func divergedPeer(_ conflict: DivergedPeer.Conflict, now: Instant) -> DivergedPeer {
-        var precedence = theirs.precedence
-        // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
-        if theirs.lineage == nil, hello.hasLeader { precedence.activeVoters = 2 }
-        let address = hello.peerURLs.isEmpty ? "" : " at " + hello.peerURLs.joined(separator: ",")
-        return DivergedPeer(
-            id: peer, incarnation: theirs.incarnation, name: view.describe(peer) + address, conflict: conflict,
-            isOfSameCluster: !hello.isOfOtherCluster, precedence: precedence, lineage: theirs.lineage,
-            isOlder: view.lineage.map { theirs.lineage?.isOlder(than: $0) ?? true } ?? true, seenAt: now,
-            isVoter: view.confState.isVoter(peer), peerURLs: hello.peerURLs,
-            permittedFeatureLevel: theirs.permittedFeatureLevel)
-    }
-
-    /// Whether this member obeys a diverged peer that says that it was removed. A side that can work never does, and neither
+    /// Whether this member obeys a diverged peer that says that it was removed. A side that can serve never does, and neither
     /// does a member with writes that the diverged peer lacks.
     func acceptsRemoval(by other: DivergedPeer) -> Bool {
-        guard hello.rejection == .removed, view.hasLostQuorum, other.precedence.hasLeader,
-            !other.precedence.hasConceded
-        else { return false }
-        guard let own = view.lineage, let theirs = other.lineage else { return false }
-        return theirs.contains(own) || own.hasOnlyBegunTerms(beside: theirs)
+        guard hello.rejection == .removed, other.isServing, let own = view.lineage else { return false }
+        return (view.hasLostQuorum || own.identity.concededTo != nil) && !own.hasWrites(missingFrom: other.lineage)
     }
 }

@@ -1,13 +1,15 @@
-// Which side goes on when two lineages meet. Both sides evaluate the same function, so at most one of them serves.
+import MoonraftBase
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// How strong one member's side is. Every Hello carries it.
 package struct Precedence: Equatable, Sendable {
     /// Whether a side has stopped serving in favour of another. The numbers are part of the peer protocol.
     package enum Concession: UInt8, Sendable {
         case none
-        /// This member has met the other lineage.
+        /// This member leads, and has decided it.
         case direct
-        /// A peer of this member has. It is not passed on, so it ends together with the direct one.
+        /// This member follows that decision. It does not pass it on.
         case relayed
     }
 
@@ -19,19 +21,18 @@ package struct Precedence: Equatable, Sendable {
 
     package init() {}
 
+    /// - Parameter connected: the members that this one is in contact with, itself included.
+    init(_ raft: RaftCore, _ machine: StateMachine, connected: [MemberID]) {
+        isUnused = machine.isUnused
+        concession = machine.hasConceded ? .relayed : .none
+        let voters = raft.confState.voters
+        let reached = voters.count(where: connected.contains)
+        // A sole voter is as good as elected. A follower may not reach all voters of its leader's quorum.
+        let leads = raft.role == .leader || (voters == [raft.id] && !raft.confState.isJoint)
+        let follows = raft.leader.map(connected.contains) == true && machine.appliedTerm == raft.term
+        if leads ? reached > voters.count / 2 : follows { activeVoters = max(reached, voters.count / 2 + 1) }
+    }
+
     package var hasLeader: Bool { activeVoters > 0 }
     var hasConceded: Bool { concession != .none }
-
-    /// Whether this side must stop serving in favour of `other`.
-    ///
-    /// - Parameter isOtherOlder: breaks a tie. It must not be true on both sides.
-    func loses(to other: Precedence, isOtherOlder: Bool) -> Bool {
-        // A concession stands while both sides run. Otherwise each restart of a member could move the clients to the other
-        // lineage. If both have conceded, they saw each other at different moments.
-        if hasConceded || other.hasConceded { return hasConceded && (!other.hasConceded || isOtherOlder) }
-        if isUnused != other.isUnused { return isUnused }
-        // A side without a leader acknowledges nothing. It is compared when it has elected one.
-        guard hasLeader, other.hasLeader else { return false }
-        return activeVoters == other.activeVoters ? isOtherOlder : activeVoters < other.activeVoters
-    }
 }

@@ -59,17 +59,24 @@ package struct PeerHello: Equatable, Sendable {
     package var handshake: UInt64?
     /// Whether the process has another cluster id.
     package var isOfOtherCluster = false
+    /// For a process of another cluster: whether its settings have another cluster token.
+    package var hasOtherToken = false
+    /// The id that the process has itself. For another cluster, `peer` is the member at whose address it has responded.
+    let senderID: MemberID
     /// Why the peer has rejected this member's Hello, if that concerns this member's data.
     package var rejection: HandshakeRejection.Reason?
-    /// Versions before 0.6 send this in place of a `Precedence`.
-    package var hasLeader = false
     /// For messages, and to recognize the members of other clusters.
     package var peerURLs: [String] = []
 
     package init(peer: MemberID, peerInfo: PeerInfo, handshake: UInt64?) {
         self.peer = peer
+        senderID = peer
         self.peerInfo = peerInfo
         self.handshake = handshake
+    }
+
+    func isOfSameDirectory(as other: PeerHello) -> Bool {
+        peer == other.peer && peerInfo.incarnation == other.peerInfo.incarnation
     }
 }
 

@@ -1,5 +1,6 @@
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// The replica's state for managed membership and for a stop that waits.
 struct Management {
@@ -41,9 +42,16 @@ struct Management {
     }
 
     /// The requests of the processes that still want to join, by their position in `wanted`.
-    mutating func openRequests(now: Instant, isRemoved: (MemberID) -> Bool) -> [Int: JoinRequest] {
+    ///
+    /// - Parameter responding: the members that are up. A request for the place of one is dropped, because it would otherwise
+    ///   replace that member if it went down a moment later.
+    mutating func openRequests(now: Instant, responding: [Member], isRemoved: (MemberID) -> Bool) -> [Int: JoinRequest]
+    {
         let lifetime = electionTimeout * Self.requestLifetime
-        requests = requests.filter { now - $0.value.at < lifetime && !isRemoved($0.value.request.id) }
+        let taken = responding.compactMap { wanted?.position(of: $0) }
+        requests = requests.filter {
+            now - $0.value.at < lifetime && !isRemoved($0.value.request.id) && !taken.contains($0.key)
+        }
         return requests.mapValues(\.request)
     }
 

@@ -16,6 +16,7 @@ extension StateMachine {
         summary.appliedTerm = appliedTerm
         summary.revision = store.currentRevision
         summary.stateHash = runningHash
+        summary.lastWrite = lastWrite
         return summary
     }
 
@@ -32,6 +33,13 @@ extension StateMachine {
     package func beginHistoryCommand(id: UInt64, time: UInt64, namesRevision: Bool) -> [UInt8] {
         let revision = RestoredRevision.after(store.currentRevision, at: time)
         return Command.beginHistory(id: id, time: time, revision: namesRevision ? revision : nil)
+    }
+
+    /// An entry that a forced member has taken over from its parent has no effect.
+    func applyConcede(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let request: Format_Concede = try decodeProto(body)
+        if request.history == lineage.id { lineage.concededTo = request.hasWinner ? request.winner : nil }
+        return ApplyResult(revision: store.currentRevision)
     }
 
     /// Each leader may propose one, and only the first has an effect.
@@ -67,6 +75,15 @@ extension Command {
             $0.revision = revision ?? 0
         }
         return encode(kind: .beginHistory, origin: .core, body: request.encoded)
+    }
+
+    /// - Parameter winner: the id of the lineage that goes on; nil to take the concession back.
+    package static func concede(_ lineage: Lineage, to winner: UInt64?) -> [UInt8] {
+        let request = Format_Concede.with {
+            $0.history = lineage.id
+            if let winner { $0.winner = winner }
+        }
+        return encode(kind: .concede, origin: .core, body: request.encoded)
     }
 }
 

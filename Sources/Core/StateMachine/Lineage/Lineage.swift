@@ -4,7 +4,6 @@
 // The members of a new cluster are made on different machines and cannot agree on a random number beforehand. So a
 // lineage begins without an id, and its first leader assigns one through the log (`Command.Kind.beginHistory`).
 
-import MoonraftBase
 import MoonraftFormats
 
 /// Says which lineage a copy of the data belongs to, and where that lineage comes from.
@@ -16,7 +15,7 @@ package struct Lineage: Equatable, Sendable {
         case bootstrap, restore, etcdImport, force
     }
 
-    /// Older ancestors, and further members of a parent, are forgotten.
+    /// Older ancestors are forgotten.
     static let maxAncestors = 16
 
     /// Random; 0 until the first leader has assigned it, and for `Cause.unknown`.
@@ -26,14 +25,16 @@ package struct Lineage: Equatable, Sendable {
     package private(set) var beganAt: UInt64 = 0
     /// The ids of the lineages that this one has forked from, the parent first.
     package private(set) var ancestors: [UInt64] = []
-    /// After a restore: members of the cluster that made the backup. They identify a parent that has no id.
-    package private(set) var parentMembers: [MemberID] = []
+    /// The last log entry in the backup from which this lineage, or the one that it was forced from, was restored; else 0.
+    package private(set) var backupIndex: UInt64 = 0
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
     /// The store's revision when the first leader assigned the id.
     package internal(set) var firstRevision: Int64 = 0
     /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
     package var needsRevisionBump = false
+    /// The id of the lineage in whose favour this one has stopped serving. A restore or a force does not inherit it.
+    package internal(set) var concededTo: UInt64?
 
     /// A lineage without a parent.
     package init(_ cause: Cause = .unknown) { self.cause = cause }
@@ -43,10 +44,10 @@ package struct Lineage: Equatable, Sendable {
 
     /// The lineage that a restore of this one's backup begins.
     ///
-    /// - Parameter members: the ids of the members in the backup.
-    package func restored(from members: [MemberID] = []) -> Lineage {
+    /// - Parameter index: the last log entry in the backup.
+    package func restored(at index: UInt64 = 0) -> Lineage {
         var child = child(.restore)
-        child.parentMembers = Array(members.prefix(Self.maxAncestors))
+        child.backupIndex = index
         return child
     }
 
@@ -58,6 +59,7 @@ package struct Lineage: Equatable, Sendable {
     package func forced(at index: UInt64, id: UInt64, time: UInt64) -> Lineage {
         var child = child(.force)
         child.forkIndex = index
+        child.backupIndex = backupIndex
         child.assign(id: id, time: time)
         return child
     }
@@ -82,9 +84,9 @@ package struct Lineage: Equatable, Sendable {
         id != 0 && other.id != 0 ? id == other.id : ancestors == other.ancestors
     }
 
-    /// Whether one descends from the other, or both from a third.
-    package func isRelated(to other: Lineage) -> Bool {
-        ([id] + ancestors).contains { $0 != 0 && ($0 == other.id || other.ancestors.contains($0)) }
+    /// Whether this lineage has forked directly from the other one, for this cause.
+    package func isChild(of other: Lineage, by cause: Cause) -> Bool {
+        self.cause == cause && ancestors.first == other.id
     }
 
     /// Whether this lineage began before the other one. Of two different lineages, at most one is older.
@@ -95,9 +97,7 @@ package struct Lineage: Equatable, Sendable {
 
 extension Lineage: ProtobufRepresentable {
     package init(proto: Format_HistoryIdentity) throws(ApplyError) {
-        guard proto.ancestors.count <= Self.maxAncestors, proto.parentMembers.count <= Self.maxAncestors else {
-            throw .malformed
-        }
+        guard proto.ancestors.count <= Self.maxAncestors else { throw .malformed }
         id = proto.id
         cause = Cause(rawValue: UInt8(clamping: proto.cause)) ?? .unknown
         beganAt = proto.beganAt
@@ -105,7 +105,8 @@ extension Lineage: ProtobufRepresentable {
         forkIndex = proto.forkIndex
         needsRevisionBump = proto.owesRevision
         firstRevision = proto.firstRevision
-        parentMembers = proto.parentMembers.map { MemberID($0) }
+        backupIndex = proto.backupIndex
+        concededTo = proto.hasConcededTo ? proto.concededTo : nil
     }
 
     package var proto: Format_HistoryIdentity {
@@ -117,7 +118,8 @@ extension Lineage: ProtobufRepresentable {
             $0.forkIndex = forkIndex
             $0.owesRevision = needsRevisionBump
             $0.firstRevision = firstRevision
-            $0.parentMembers = parentMembers.map(\.rawValue)
+            $0.backupIndex = backupIndex
+            if let concededTo { $0.concededTo = concededTo }
         }
     }
 }

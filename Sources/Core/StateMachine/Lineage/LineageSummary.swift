@@ -9,11 +9,13 @@ package struct LineageSummary: Equatable, Sendable {
     package var appliedTerm: UInt64 = 0
     /// The store's revision after that entry.
     package var revision: Int64 = 0
-    /// The running hash after that entry.
+    /// The running hash after that entry, for peers of release 0.6.
     package var stateHash: UInt32 = 0
     /// The end of its log; 0 if that is not known.
     package var lastIndex: UInt64 = 0
     package var lastTerm: UInt64 = 0
+    /// Its last client write, which may be an entry that it has not applied. Nil for release 0.6.
+    package var lastWrite: ClientWrite?
 
     /// The summary of a copy without data.
     package init() {}
@@ -52,26 +54,24 @@ package struct LineageSummary: Equatable, Sendable {
             other.lastIndex > other.appliedIndex
             ? (other.lastIndex, other.lastTerm) : (other.appliedIndex, other.appliedTerm)
         if identity.isSame(as: other.identity) { return end.index <= appliedIndex && !contradicts(end) }
-        guard identity.cause == .force, identity.ancestors.first == other.identity.id else { return false }
+        guard identity.isChild(of: other.identity, by: .force) else { return false }
         // As in an election: the log that was forced must have been at least as up to date.
         let forkTerm = termStarts.starts.first { $0.index > identity.forkIndex }?.previousTerm ?? appliedTerm
         return other.appliedIndex <= identity.forkIndex && (end.term, end.index) <= (forkTerm, identity.forkIndex)
     }
 
-    /// Whether this copy has left the other one's log, but has changed no data since. A sole voter does that when it elects
-    /// itself on an old volume, and so do members that hold an election before a new cluster is forced on another.
-    package func hasOnlyBegunTerms(beside other: LineageSummary) -> Bool {
-        guard lastIndex <= appliedIndex else { return false }
-        return termStarts.starts.indices.contains { position in
-            let start = termStarts.starts[position]
-            guard start.stateHash == stateHash else { return false }
-            var before = LineageSummary()
-            before.identity = identity
-            before.termStarts = termStarts.first(position)
-            before.appliedIndex = start.index &- 1
-            before.appliedTerm = start.previousTerm
-            return other.contains(before)
-        }
+    /// Whether clients have written something to this copy that a copy of another lineage lacks.
+    package func hasWrites(missingFrom other: LineageSummary) -> Bool {
+        let write = lastWrite ?? ClientWrite(index: max(lastIndex, appliedIndex), term: max(lastTerm, appliedTerm))
+        // The first entry is the initial membership.
+        if write.index <= 1 { return false }
+        if other.identity.isChild(of: identity, by: .restore) { return write.index > other.identity.backupIndex }
+        // A restore begins a new log, so indexes and terms say nothing.
+        guard identity.backupIndex == other.identity.backupIndex else { return true }
+        if other.contains(self) { return false }
+        return write.index > max(other.appliedIndex, other.identity.forkIndex)
+            || other.contradicts((write.index, write.term))
+            || termStarts.differs(from: other.termStarts, through: write.term)
     }
 
     /// The order of two copies that disagree; a tie-break that both sides compute alike.
@@ -95,6 +95,7 @@ extension LineageSummary: ProtobufRepresentable {
         stateHash = proto.stateHash
         lastIndex = proto.lastIndex
         lastTerm = proto.lastTerm
+        lastWrite = proto.hasLastWrite ? ClientWrite(proto: proto.lastWrite) : nil
     }
 
     package var proto: Format_HistorySummary {
@@ -107,6 +108,7 @@ extension LineageSummary: ProtobufRepresentable {
             $0.stateHash = stateHash
             $0.lastIndex = lastIndex
             $0.lastTerm = lastTerm
+            if let lastWrite { $0.lastWrite = lastWrite.proto }
         }
     }
 }

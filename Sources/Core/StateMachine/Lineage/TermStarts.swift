@@ -16,7 +16,7 @@ package struct TermStarts: Equatable, Sendable {
         var previousTerm: UInt64
         /// CRC32C of its command.
         var checksum: UInt32
-        /// The running hash before it. That describes the data and not the log, so it may differ between members.
+        /// The running hash before it, for peers of release 0.6. It may differ between members.
         var stateHash: UInt32 = 0
 
         func isSameEntry(as other: Start) -> Bool {
@@ -42,19 +42,14 @@ package struct TermStarts: Equatable, Sendable {
         starts.contains { predicate(($0.index &- 1, $0.previousTerm)) || predicate(($0.index, $0.term)) }
     }
 
-    /// The oldest `count` of them.
-    func first(_ count: Int) -> TermStarts {
-        var older = self
-        older.starts.removeLast(starts.count - count)
-        return older
-    }
-
     /// Whether all of them can be in a log that ends with this entry.
     func precede(index: UInt64, term: UInt64) -> Bool { starts.allSatisfy { $0.index <= index && $0.term <= term } }
 
     /// Whether the two begin a term with different entries.
-    func differs(from other: TermStarts) -> Bool {
-        starts.contains { own in other.starts.contains { $0.term == own.term && !$0.isSameEntry(as: own) } }
+    func differs(from other: TermStarts, through term: UInt64 = .max) -> Bool {
+        starts.contains { own in
+            own.term <= term && other.starts.contains { $0.term == own.term && !$0.isSameEntry(as: own) }
+        }
     }
 }
 

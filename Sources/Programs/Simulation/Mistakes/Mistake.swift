@@ -4,7 +4,7 @@
 /// The script of a run.
 enum Mistake: CaseIterable {
     case rollBackOne, rollBackMajority, rollBackBeforeGrowth, cloneVolume, emptyVolumes
-    case restoreBesideCluster, restoreTwice, forceInPartition
+    case restoreBesideCluster, restoreTwice, forceInPartition, stagingBesideCluster, oldMajorityReturns
     case wrongSizes, damageBeforeShrink, restartWhileJoining
     case silentDivergence, copiedDivergence, stalledDisk, growthDuringRepair
     case restoreWithoutMinority

@@ -1,5 +1,8 @@
 // Restores and forced new clusters while the old cluster is still there.
 
+import MoonraftReplica
+import MoonraftStateMachine
+
 extension Simulation {
     /// A backup is restored on the first machines, and the next one may be emptied. The others go on.
     func restoreBesideCluster() {
@@ -13,7 +16,8 @@ extension Simulation {
         // A static restore names all members, or only the machines that it is run on.
         let namesAll = pods.isEmpty && faultRandom.chance(500)
         let machines = all.prefix(count).map(\.address)
-        release(restore(backup, on: machines, naming: namesAll ? all.map(\.address) : machines, keepsToken: namesAll))
+        release(
+            restore(backup, on: machines, naming: namesAll ? all.map(\.address) : machines, keepsToken: pods.isEmpty))
         if group.count > count { empty(group[count]) }
         pass(timeouts: 5...30)
         if let partition { endFault(partition) }
@@ -21,6 +25,50 @@ extension Simulation {
         guard faultRandom.chance(300) else { return }
         pass(timeouts: 5...10)
         for member in all.dropFirst(group.count) { wipe(member.address) }
+    }
+
+    /// A backup is restored with another token on the machine of a member. Neither cluster may stop the other.
+    func stagingBesideCluster() {
+        let address = faultRandom.pick(current).address
+        let backup = faultRandom.pick(current).backend.state
+        allowForks()
+        let staging = restore(backup, on: [address], naming: [address], keepsToken: false)
+        for member in staging { member.isStaging = true }
+        release(staging)
+        let hasStopped = wait(atMost: 30 * knobs.electionTimeout) {
+            members.contains { $0.process?.replica.serving == .otherHistory }
+        }
+        checker.require(!hasStopped, "a member stops for a cluster with another token: \(restReport)")
+        wipe(address)
+    }
+
+    /// All members fail, and clients write to a forced survivor. The others return and elect a leader before they reach it.
+    /// The survivor must go on, and a side that has conceded must not serve again when the survivor is silent.
+    func oldMajorityReturns() {
+        let all = current.shuffled(using: &faultRandom)
+        let survivor = all[0]
+        let old = all.dropFirst()
+        hold(all)
+        allowForks()
+        // The times of writes are known to the second.
+        pass(2 * second)
+        force(survivor)
+        release([survivor])
+        guard awaitWrite() else { return }
+        ledger.isReadOnly = true
+        defer { ledger.isReadOnly = false }
+        pass(2 * knobs.requestTimeout)
+        let partition = separate([survivor])
+        release(old)
+        pass(timeouts: 3...10)
+        endFault(partition)
+        let hasStopped = wait(atMost: 20 * knobs.electionTimeout) { survivor.process?.replica.serving == .otherHistory }
+        checker.require(!hasStopped, "old members without a new write undo a recovery: \(restReport)")
+        let conceded = old.filter { $0.backend.state.meta.lineage.concededTo != nil }
+        hold([survivor])
+        let servesAgain = wait(atMost: 15 * second) { conceded.contains(where: \.servesClients) }
+        checker.require(!servesAgain, "silence ends a concession: \(restReport)")
+        release([survivor])
     }
 
     /// The whole cluster is restored twice from one backup.

@@ -16,6 +16,8 @@ extension Simulation {
         case .restoreBesideCluster: restoreBesideCluster()
         case .restoreTwice: restoreTwice()
         case .forceInPartition: forceInPartition()
+        case .stagingBesideCluster: stagingBesideCluster()
+        case .oldMajorityReturns: oldMajorityReturns()
         case .wrongSizes: setWrongSizes()
         case .damageBeforeShrink: damageBeforeShrink()
         case .restartWhileJoining: restartWhileJoining()
@@ -30,7 +32,7 @@ extension Simulation {
 
     /// A write with a key of its own, or a read of the latest one.
     func nextOperationOfLedger() -> Operation.Kind {
-        if let last = ledger.sent.last, workRandom.chance(400) {
+        if let last = ledger.sent.last, workRandom.chance(400) || ledger.isReadOnly {
             return .read(key: Past.key(of: last), isSerializable: false, revision: 0)
         }
         ledger.sent.append(nextOperation)

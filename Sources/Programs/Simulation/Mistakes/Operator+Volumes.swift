@@ -73,7 +73,7 @@ extension Simulation {
     ///
     /// - Parameters:
     ///   - named: the machines of all members of the new cluster.
-    ///   - keepsToken: whether the cluster and its members get the ids of the first bootstrap.
+    ///   - keepsToken: whether the members get the ids of the first bootstrap. The cluster does if all are named.
     /// - Returns: the new members. They are down.
     func restore(_ backup: BackendState, on addresses: [Address], naming named: [Address], keepsToken: Bool)
         -> [SimulatedMember]
@@ -88,7 +88,7 @@ extension Simulation {
         meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
         meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
         meta.raiseRevisionByClock(memberCount: voters.count, time: wallClockMicroseconds)
-        meta.begin(meta.lineage.restored(), members: voters)
+        meta.begin(meta.lineage.restored(at: backup.appliedIndex), members: voters)
         var state = backup
         state.revisionBeforeRestore = ledger.highestRevision
         for bucket in [StateBucket.members, .membersRemoved, .alarm] { state.clear(bucket) }
@@ -96,7 +96,7 @@ extension Simulation {
         return zip(named, voters).filter { addresses.contains($0.0) }.map { address, voter in
             let member = member(voter.id) ?? SimulatedMember(id: voter.id, initialMembers: voters, address: address)
             install(member)
-            member.clusterID = keepsToken ? 1 : 2
+            member.clusterID = keepsToken && named.count == knobs.initialMembers ? 1 : 2
             member.backend.state = state
             createLog(of: member, base: WALSnapshot(index: meta.appliedIndex, term: meta.appliedTerm))
             return member

@@ -2,6 +2,8 @@
 struct Ledger {
     /// The writes that were sent, by operation.
     var sent: [UInt64] = []
+    /// While this is set, clients only read.
+    var isReadOnly = false
     /// When each acknowledged write was sent. Only looked up, never iterated.
     private(set) var acknowledged: [UInt64: Nanoseconds] = [:]
     private(set) var highestRevision: Int64 = 0

@@ -2,12 +2,14 @@
 
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftStateMachine
 
 extension Simulation {
-    /// A member that has a leader leaves only because the operator has changed its directory.
+    /// A member that has a leader leaves only because the operator has changed its directory, or because its side has conceded.
     func checkLeave(of member: SimulatedMember, _ process: MemberProcess) {
         checker.require(
-            member.isTampered || member.isEmptied || process.replica.leader == nil,
+            member.isTampered || member.isEmptied || process.replica.leader == nil
+                || process.replica.machine.hasConceded,
             "member \(member.id) gives up its data, although its side has a leader")
     }
 

@@ -29,23 +29,25 @@ extension Simulation {
     private var canServe: Bool {
         !hasCorruptAlarm
             && members.contains { member in
-                guard let process = member.process, !hasConcededToFork(process) else { return false }
+                guard let process = member.process, !hasConcededForGood(process) else { return false }
                 let voters = process.replica.raft.confState.voters
                 return voters.count { self.member($0)?.process.map { isOneLineage(process, $0) } == true } > voters
                     .count / 2
             }
     }
 
-    /// A concession to a restored or forced cluster, or from one, stands as long as a member of the winner runs. It stands even
-    /// if the winner loses its quorum, because clients would otherwise move back and forth.
-    private func hasConcededToFork(_ process: MemberProcess) -> Bool {
-        let replica = process.replica
-        return replica.serving == .otherHistory
-            && members.compactMap(\.process).contains { other in
-                other.replica.serving != .otherHistory
-                    && (!other.replica.machine.lineage.isSame(as: replica.machine.lineage)
-                        || !replica.raft.confState.isVoter(other.replica.raft.id))
-            }
+    /// A recorded concession stands even if the winner is gone. But two sides must not have conceded to each other. An empty
+    /// cluster does not serve beside a member with data.
+    private func hasConcededForGood(_ process: MemberProcess) -> Bool {
+        let machine = process.replica.machine
+        let others = members.compactMap(\.process).filter { !isOneLineage(process, $0) }.map(\.replica)
+        if machine.isUnused { return others.contains { !$0.machine.isUnused } }
+        guard let winner = machine.lineage.concededTo else { return false }
+        return !others.contains { other in
+            let isVoter = process.replica.raft.confState.isVoter(other.raft.id)
+            return other.machine.lineage.id == winner
+                && (other.machine.hasConceded || (winner == machine.lineage.id && isVoter))
+        }
     }
 
     private func isOneLineage(_ one: MemberProcess, _ other: MemberProcess) -> Bool {

@@ -117,6 +117,7 @@ extension Command.Kind {
         case .leaseRevoke: "LeaseRevoke"
         case .leaseCheckpoint: "LeaseCheckpoint"
         case .beginHistory: "BeginHistory"
+        case .concede: "Concede"
         case .raiseFeatureLevel: "RaiseFeatureLevel"
         case .alarm: "Alarm"
         case .memberUpdate: "ClusterMemberAttrSet"

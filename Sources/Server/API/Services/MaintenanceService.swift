@@ -84,6 +84,7 @@ final class MaintenanceService {
         case .meta:
             let passing = [
                 StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock, StateKey.termStarts, StateKey.origin,
+                StateKey.lastWrite,
             ]
             return passing.contains { key.elementsEqual($0.utf8) } ? nil : value
         case .lease: return StoredState.leaseWithoutTimeLeft(value)

@@ -124,7 +124,7 @@ package struct SnapshotRestore {
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
-        member.lineage = meta.lineage.restored(from: ConfState(stored: meta.confState)?.members ?? [])
+        member.lineage = meta.lineage.restored(at: report.meta.appliedIndex)
         if !commands.isEmpty {
             // All members get the same entries, so they count as committed.
             member.entries = commands.map { (meta.appliedTerm, $0) }

@@ -7,8 +7,6 @@ package struct Availability: ~Copyable, Sendable {
     private let secondsWithoutTurn = Atomic<UInt64>(0)
     /// How often this member has begun to serve nothing.
     package let outages = Atomic<UInt64>(0)
-    /// See `Replica.divergedPeerURLs`. Current only while this member has conceded.
-    package let divergedPeerURLs = Mutex<[String]>([])
     /// See `Replica.advice`.
     package let advice = Mutex<String?>(nil)
 
@@ -17,9 +15,7 @@ package struct Availability: ~Copyable, Sendable {
     /// Call it last: a client that is served again must find the users and plugins of the new state.
     func publish(_ replica: Replica) {
         secondsWithoutTurn.store(0, ordering: .relaxed)
-        let serving = replica.serving
-        if serving == .otherHistory { divergedPeerURLs.withLock { $0 = replica.divergedPeerURLs } }
-        set(serving)
+        set(replica.serving)
     }
 
     /// Returns how many seconds have been counted since the last turn.
