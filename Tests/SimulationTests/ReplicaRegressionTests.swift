@@ -91,6 +91,22 @@ private struct Bench {
         #expect(bench.replica.nextWake > bench.now)
     }
 
+    /// The host replaces both lists together. A removed member that it does not reject never learns of its removal.
+    @Test func anUpdateOfAMemberKeepsRemovedPeersRejected() throws {
+        var bench = try Bench(member: 1)
+        func apply(_ entry: Entry) -> [Effects] {
+            let request = Message.AppendRequest(
+                previousIndex: entry.index - 1, previousTerm: entry.index == 2 ? 1 : 2, commit: entry.index,
+                entries: [entry])
+            return bench.feed(.append(request), from: 2, term: 2)
+        }
+        let list = ChangeList([.remove(3)])
+        let change = ConfigChange(list.steps, context: EntryTag(run: 5, number: 1).bytes + (try #require(list.encoded)))
+        _ = apply(Entry(index: 2, term: 2, kind: .configChange, data: change.encoded()))
+        let updated = apply(Entry(index: 3, term: 2, data: Command.memberUpdate(Simulation.describe(2))))
+        #expect(updated.filter { $0.peers != nil }.map(\.removedPeers) == [[3]])
+    }
+
     /// Leaving through a joint configuration also needs the old majority, which may need the vote of the leaving
     /// member.
     @Test(arguments: [MemberID(1), MemberID(2)])

@@ -125,6 +125,7 @@ extension Replica {
             if expired { statistics.leasesExpired &+= 1 }
         case .memberUpdated:
             effects.peers = machine.members
+            effects.removedPeers = departedMembers
             notePublished()
             saveMembership()
         case .importEnded: effects.restoredRevision = machine.store.currentRevision
