@@ -40,10 +40,21 @@ import Testing
             return isUp
         }
         try cluster.put("a", by: 1)
+        try cluster.give(.unreachable(3), to: 1)
+        if isUp { try cluster.give(.reachable(3), to: 1) }
         try cluster.pass(ticks: 10)
         cluster.stallDisks(of: [1])
         try cluster.put("b", by: 1)
         #expect(try cluster.ticks(atMost: 30) { try cluster.replica(1).role != .leader } == (isUp ? 11 : nil))
+    }
+
+    @Test func aSlowLeaderStaysIfEveryQuorumNeedsASlowDisk() throws {
+        let cluster = try Cluster.led()
+        cluster.stallDisks(of: [3])
+        try cluster.put("a", by: 1)
+        cluster.stallDisks(of: [1])
+        try cluster.put("b", by: 1)
+        #expect(try cluster.ticks(atMost: 30) { try cluster.replica(1).role != .leader } == nil)
     }
 
     @Test func aHungFollowerDoesNotKeepALeaderThatCannotCommit() throws {

@@ -49,13 +49,13 @@ extension RaftCore {
 
     /// How far the other voters have shown that they could commit without this leader's disk.
     ///
-    /// A voter that responds but still lacks older entries counts like the best one. It may be waiting for a snapshot from
-    /// this very disk, and a successor would bring it up to date.
+    /// A voter that responds but does not follow the log counts like the best one. It may be waiting for a snapshot from this
+    /// very disk, and a successor would bring it up to date. At the start of a term, a slow voter looks the same.
     package var indexWithinReachOfOthers: LogIndex {
         let best = bestTransferTarget.flatMap(position).map { progress[$0].match } ?? 0
         return Quorum.reached(confState) { voter in
             guard voter != id, let peer = progress.first(where: { $0.id == voter }) else { return 0 }
-            return peer.isRecentlyActive && peer.match < log.stableIndex ? best : peer.match
+            return peer.isRecentlyActive && peer.state != .replicate && hasCommittedInTerm ? best : peer.match
         }
     }
 
