@@ -59,7 +59,7 @@ extension Simulation {
         case .failDisk, .flipBit, .emptyDisk: break
         }
         // Every member that has ended, by itself or because of the fault, is restarted later.
-        for member in members where !member.isRunning && member.fate == .alive {
+        for member in members where !member.isRunning && member.fate == .alive && !member.isHeldDown {
             schedule(.endFault(.restart(member.id)), after: faultDuration())
         }
     }

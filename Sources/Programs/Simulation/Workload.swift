@@ -10,6 +10,7 @@ import MoonraftStateMachine
 
 extension Simulation {
     private static let allKeys: [UInt8] = [0]
+    private static let maxSpareMembers = 2
 
     // MARK: Clients
 
@@ -232,6 +233,7 @@ extension Simulation {
         let asked = workRandom.pick(running)
         guard let process = asked.process else { return }
         let known = process.replica.machine.members
+        stopSpareMembers(listed: known)
         let voters = known.filter { !$0.isLearner }
         let learners = known.filter(\.isLearner)
         let lost = known.first { listed in member(listed.id)?.fate == .lost }
@@ -260,6 +262,15 @@ extension Simulation {
         isChangingMembership = true
         trace.write(now, "operator: \(change)")
         issue(.change(change), client: nil, to: asked)
+    }
+
+    /// Each addition that fails leaves a process behind. Dozens of them would take most of a run's faults and time, so the older
+    /// ones stay down until they are listed or the faults end.
+    private func stopSpareMembers(listed: [Member]) {
+        let ids = listed.map(\.id)
+        let new = current.filter { $0.initialMembers.isEmpty && $0.mirror.lastIndex == 0 }
+        hold(new.filter { !ids.contains($0.id) }.dropLast(Self.maxSpareMembers))
+        release(new.filter { $0.isHeldDown && ids.contains($0.id) })
     }
 
     /// A new member. Its process starts at once and waits until it has been added.

@@ -17,6 +17,13 @@ enum LastingFault: CaseIterable {
     /// Its database is damaged, if the cluster can afford that, and no snapshot reaches it.
     case halted
 
-    /// Without pre-vote, Raft lets a member that loses contact depose every leader (thesis 9.6).
-    var needsPreVote: Bool { [.sendsOnly, .partlyConnected, .flapping, .crashLoop].contains(self) }
+    /// Whether Raft can keep a leader beside a member with this fault. Without pre-vote, a member that loses contact deposes
+    /// every leader (thesis 9.6). And a member that comes and goes wins every race against much slower disks.
+    func isTolerated(preVote: Bool, slowDisks: Hardware.SlowDisks) -> Bool {
+        switch self {
+        case .sendsOnly, .partlyConnected: preVote
+        case .flapping, .crashLoop: preVote && slowDisks != .some
+        case .down, .paused, .isolated, .receivesOnly, .hungDisk, .slowDisk, .emptied, .halted: true
+        }
+    }
 }

@@ -103,7 +103,9 @@ extension LivenessCheck {
             let rest = core.filter { $0 !== member }
             if Self.isCore(rest, in: simulation) { core = rest }
         }
-        let faults = LastingFault.allCases.filter { simulation.knobs.preVote || !$0.needsPreVote }
+        let faults = LastingFault.allCases.filter {
+            $0.isTolerated(preVote: simulation.knobs.preVote, slowDisks: simulation.hardware.slowDisks)
+        }
         self.init(simulation: simulation, core: core, faults: faults, limit: Self.limit(in: simulation))
     }
 
@@ -136,7 +138,8 @@ extension LivenessCheck {
         let all = simulation.members.compactMap { $0.process?.replica }
         guard !members.contains(where: { $0.fate == .removed }), !replicas.contains(where: { $0.serving == .forming }),
             let latest = all.max(by: { $0.raft.appliedIndex < $1.raft.appliedIndex }),
-            let candidate = replicas.max(by: { rank(of: $0) < rank(of: $1) })
+            let candidate = replicas.max(by: { rank(of: $0) < rank(of: $1) }),
+            members.allSatisfy({ latest.raft.confState.contains($0.id) })
         else { return false }
         return [latest, candidate].flatMap { [$0.raft.confState.voters, $0.raft.confState.votersOutgoing] }
             .allSatisfy { voters in voters.isEmpty || members.count { voters.contains($0.id) } > voters.count / 2 }
