@@ -86,9 +86,7 @@ extension Replica {
     /// Starts the first election of a new cluster when it is due. Repeats its pre-vote at each tick, because the other members
     /// may still be waiting or connecting.
     func holdFirstElection(_ now: Instant) {
-        guard participation.takeFirstElection(now: now), raft.term <= RaftLog.bootstrap.snapshotTerm else { return }
-        raft.campaign()
-        participation.scheduleFirstElection(at: now)
+        if raft.term <= RaftLog.bootstrap.snapshotTerm, participation.isFirstElectionDue(now: now) { raft.campaign() }
     }
 
     /// Changes this member's Hello, and sends it if it differs.

@@ -14,7 +14,7 @@ extension Simulation {
             strict?.sending(raft, log: member.mirror, currentTerm: process.replica.term, role: process.replica.role)
             checkAcknowledgement(raft, by: process)
         }
-        trace.write(now, "m\(member.id) -> m\(message.to) \(brief(message))")
+        trace.write(now, "m\(member.id) -> m\(message.to) \(message.brief)")
         checkCodec(message)
         guard let link = process.link(to: message.to), link.run != nil else { return }
         resendHello(on: link, member, process)
@@ -136,9 +136,12 @@ extension Simulation {
         }
         process.publishedRevision = revision
     }
+}
 
-    private func brief(_ message: PeerMessage) -> String {
-        switch message {
+extension PeerMessage {
+    /// A description for the trace.
+    fileprivate var brief: String {
+        switch self {
         case .raft(let raft):
             if case .append(let request) = raft.body {
                 return "t\(raft.term) append after \(request.previousIndex) × \(request.entries.count), commit "

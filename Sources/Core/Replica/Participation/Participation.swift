@@ -277,12 +277,7 @@ struct Participation {
 
     mutating func scheduleFirstElection(at time: Instant) { firstElectionAt = time }
 
-    /// Whether to start the first election now.
-    mutating func takeFirstElection(now: Instant) -> Bool {
-        guard let due = firstElectionAt, now >= due else { return false }
-        firstElectionAt = nil
-        return true
-    }
+    func isFirstElectionDue(now: Instant) -> Bool { firstElectionAt.map { now >= $0 } ?? false }
 
     private mutating func endWait(_ view: MemberView, _ decision: inout Decision) {
         // All members of a new cluster start at about the same time. One of them starts the election without waiting for a
