@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -97,6 +97,11 @@ soak: build
 failover: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh failover $(if $(TRIALS),--trials $(TRIALS)) $(ARGS)
+
+# The same faults against etcd and Moonraft (docs/internals/availability.md): make availability [ARGS="leader_killed"]
+availability: build
+	scripts/install-deps.sh --test
+	set -f; scripts/torture.sh availability $(ARGS)
 
 # Each fuzzer for SECONDS (Tests/fuzz/README.md): make fuzz [SECONDS=600] [TARGETS="http lua"]
 fuzz:

@@ -101,6 +101,7 @@ elif [ "$mode" = --long ]; then
     stage "instructions and allocations" costs
     stage ThreadSanitizer scripts/test-threads.sh
     stage soak scripts/torture.sh soak
+    stage "availability beside etcd" scripts/torture.sh availability
     stage simulation simulate 2000
     stage "examples and the library's documents" scripts/test-examples.sh
     stage "the library under faults" scripts/test-library.sh --faults 600

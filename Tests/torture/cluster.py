@@ -41,6 +41,8 @@ class Member(MemberProcess):
         #: The value of --initial-cluster, if it differs from that of the initial members.
         self.initial = None
         self.disk = faultfs.Control(self.directory / "faultfs") if cluster.faulty_disks else None
+        #: A `slowsync.Control`, if the member runs under one.
+        self.syncs = None
 
     @property
     def listen_peer_url(self):
@@ -49,6 +51,9 @@ class Member(MemberProcess):
     @property
     def initial_cluster(self):
         return self.initial or self.cluster.initial_cluster()
+
+    def command(self):
+        return (self.syncs.launcher if self.syncs else []) + super().command()
 
     def extra_flags(self):
         return ["--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION), *self.cluster.flags]

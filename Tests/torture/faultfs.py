@@ -2,6 +2,7 @@
 
 import atexit
 import errno
+import functools
 import mmap
 import os
 import shutil
@@ -13,24 +14,26 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 WRITE, SYNC, RENAME, RESIZE = 1, 2, 4, 8
 _LAYOUT = struct.Struct("<iiiiqQQq64s")
-_built = None
+
+
+@functools.cache
+def compiled(source, name, *flags):
+    """Compiles a C file of this directory, once a run. Returns the path of the result; None where there is no C compiler."""
+    # Swift's toolchain brings clang where there is no other.
+    compiler = next(filter(None, map(shutil.which, (os.environ.get("CC", "cc"), "gcc", "clang"))), None)
+    if compiler is None:
+        return None
+    directory = tempfile.mkdtemp(prefix="faultfs-")
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    target = Path(directory) / name
+    subprocess.run([compiler, *flags, "-O2", "-Wall", "-Wextra", "-o", str(target), str(HERE / source), "-ldl", "-lpthread"],
+                   check=True)
+    return target
 
 
 def library():
-    """The path of the compiled shim, built once a run; None where there is no C compiler."""
-    global _built
-    if _built is None:
-        # Swift's toolchain brings clang where there is no other.
-        compiler = next(filter(None, map(shutil.which, (os.environ.get("CC", "cc"), "gcc", "clang"))), None)
-        if compiler is None:
-            return None
-        directory = tempfile.mkdtemp(prefix="faultfs-")
-        atexit.register(shutil.rmtree, directory, ignore_errors=True)
-        target = Path(directory) / "faultfs.so"
-        subprocess.run([compiler, "-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-o", str(target),
-                        str(HERE / "faultfs.c"), "-ldl", "-lpthread"], check=True)
-        _built = target
-    return _built
+    """The path of the compiled shim; None where there is no C compiler."""
+    return compiled("faultfs.c", "faultfs.so", "-shared", "-fPIC")
 
 
 class Control:

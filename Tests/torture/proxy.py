@@ -18,6 +18,7 @@ A link is what bytes from one member to another go through:
 """
 
 import asyncio
+import collections
 import json
 import os
 import random
@@ -137,6 +138,8 @@ class Proxy:
     def __init__(self):
         self.pids, self.links, self.connections, self.tasks = {}, {}, set(), set()
         self.targets, self.moved, self.strangers = {}, 0, 0
+        #: How many connections have reached their target, by "dialler>target".
+        self.dialled = collections.Counter()
 
     def link(self, source, target):
         if (source, target) not in self.links:
@@ -177,6 +180,7 @@ class Proxy:
                 connection.abort()
                 return
             await loop.sock_connect(far, ("127.0.0.1", self.targets[name]))
+            self.dialled["%s>%s" % connection.ends] += 1
             await connection.run()
         except OSError:
             connection.abort()
@@ -234,7 +238,7 @@ class Proxy:
             pass
         else:
             raise ValueError("unknown command %s" % do)
-        return {"moved": self.moved, "strangers": self.strangers,
+        return {"moved": self.moved, "strangers": self.strangers, "dialled": self.dialled,
                 "connections": sorted("%s>%s" % c.ends for c in self.connections)}
 
     async def run(self):
