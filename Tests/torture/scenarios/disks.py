@@ -155,9 +155,10 @@ def all_disks_slow_suddenly(trial):
 
 @scenario(elects=True)
 def all_disks_slow_and_leader_killed(trial):
+    """It runs longer than the others, because a split vote costs several seconds here."""
     leader, *followers = members = start_on_network_disks(trial)
     with trial.expecting_election(followers[0]), slow_syncs(members, SLOW):
-        with trial.probing(24, [member.client for member in followers], deadline=7):
+        with trial.probing(45, [member.client for member in followers], deadline=7):
             trial.at(2)
             leader.kill()
 
