@@ -58,6 +58,7 @@ import Testing
             .notLearner: (.failedPrecondition, "can only promote a learner member"),
             .tooManyLearners: (.failedPrecondition, "too many learner members in cluster"),
             .notCapable: (.failedPrecondition, "not capable"),
+            .diskFull: (.resourceExhausted, "mvcc: database space exceeded: the disk is full"),
         ]
         for error in NodeError.allCases {
             let status = expected[error].map { RPCStatus($0.0, "etcdserver: " + $0.1) }

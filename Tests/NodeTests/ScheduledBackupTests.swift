@@ -7,6 +7,7 @@ import MoonraftReplica
 import Testing
 
 @testable import MoonraftBackup
+@testable import MoonraftDisk
 @testable import MoonraftNode
 
 @Suite struct ScheduledBackupTests {

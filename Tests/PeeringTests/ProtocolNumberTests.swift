@@ -76,9 +76,9 @@ import Testing
         let errors = """
             noLeader leaderChanged timedOut stopped tooManyRequests requestTooLarge timedOutByLeaderFailure notLeader \
             badTransferTarget transferTimedOut unhealthyCluster notEnoughStartedMembers learnerNotReady memberNotFound \
-            memberExists peerURLExists notLearner tooManyLearners notCapable
+            memberExists peerURLExists notLearner tooManyLearners notCapable diskFull
             """
-        #expect((1...19).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
+        #expect((1...20).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
         let rejections = """
             malformed protocolVersion productVersion clusterMismatch targetMismatch \
             unknownMember removed busy otherDirectory otherHistory waiting runsTwice otherCertificate

@@ -65,6 +65,16 @@ struct LogSizeTests {
         #expect(try cluster.version(of: "k", at: 1) == 30)
     }
 
+    @Test func theHeadersOfTinyEntriesCountToo() throws {
+        let cluster = try Cluster.led(1) { options in
+            options.wal.reducedSegmentBytes = 4 << 10
+            options.replica.maxLogGrowthBytes = 4 << 10
+        }
+        for _ in 0..<150 { try cluster.put("k", by: 1) }
+        try cluster.pass(ticks: 1)
+        #expect(try segments(in: cluster) == 1)
+    }
+
     @Test func runsThatEachStayBelowTheLimitDoNotFillTheDisk() throws {
         let cluster = try cluster(1)
         for _ in 0..<12 {

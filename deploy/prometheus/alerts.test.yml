@@ -559,6 +559,20 @@ tests:
               runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
               summary: "The members differ in a setting that should be the same on all."
 
+  - name: MoonraftDiskFull waits for 1m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_disk_room_bytes{job="moonraft",instance="a:2379"}', values: '1x10 0x10'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: MoonraftDiskFull, exp_alerts: []}
+      - eval_time: 13m
+        alertname: MoonraftDiskFull
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
+              summary: "The disk of a:2379 has no room for writes that add data."
+
   - name: MoonraftDiskFilling waits for 10m
     interval: 1m
     input_series:

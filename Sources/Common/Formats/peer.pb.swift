@@ -230,6 +230,12 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._stoppedVoters = newValue}
   }
 
+  /// The sender's disk has no room for writes that add data.
+  package var isDiskFull: Bool {
+    get {_storage._isDiskFull}
+    set {_uniqueStorage()._isDiskFull = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -243,7 +249,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -282,6 +288,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _isDamaged: Bool = false
     var _maxFeatureLevel: UInt32 = 0
     var _stoppedVoters: [UInt64] = []
+    var _isDiskFull: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -328,6 +335,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _isDamaged = source._isDamaged
       _maxFeatureLevel = source._maxFeatureLevel
       _stoppedVoters = source._stoppedVoters
+      _isDiskFull = source._isDiskFull
     }
   }
 
@@ -382,6 +390,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 36: try { try decoder.decodeSingularBoolField(value: &_storage._isDamaged) }()
         case 37: try { try decoder.decodeSingularUInt32Field(value: &_storage._maxFeatureLevel) }()
         case 38: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._stoppedVoters) }()
+        case 45: try { try decoder.decodeSingularBoolField(value: &_storage._isDiskFull) }()
         default: break
         }
       }
@@ -502,6 +511,9 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if !_storage._stoppedVoters.isEmpty {
         try visitor.visitPackedUInt64Field(value: _storage._stoppedVoters, fieldNumber: 38)
       }
+      if _storage._isDiskFull != false {
+        try visitor.visitSingularBoolField(value: _storage._isDiskFull, fieldNumber: 45)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -547,6 +559,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._isDamaged != rhs_storage._isDamaged {return false}
         if _storage._maxFeatureLevel != rhs_storage._maxFeatureLevel {return false}
         if _storage._stoppedVoters != rhs_storage._stoppedVoters {return false}
+        if _storage._isDiskFull != rhs_storage._isDiskFull {return false}
         return true
       }
       if !storagesAreEqual {return false}

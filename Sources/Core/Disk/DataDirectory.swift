@@ -5,6 +5,7 @@
 /// DATA/member/lock      locked while the process lives
 /// DATA/member/wal/      the write-ahead log
 /// DATA/member/db/       the backend
+/// DATA/member/ballast   space that the member releases when the disk is full
 /// DATA/member/damaged.mdb  the last database that was replaced because it was damaged
 /// DATA/member/damaged.previous.mdb  the one before it, until a repair begins
 /// DATA/member/membership   the members, for a start without a database
@@ -27,11 +28,13 @@ package struct DataDirectory {
     package var wal: String { root + "/member/wal" }
     package var database: String { root + "/member/db" }
     package var index: String { root + "/member/index" }
+    package var ballast: String { Self.ballast(in: root) }
     package var damagedDatabase: String { root + "/member/damaged.mdb" }
     package var snapshots: String { root + "/member/snap" }
 
     package static let stagingName = "import"
     package static func staging(in root: String) -> String { root + "/" + stagingName }
+    package static func ballast(in root: String) -> String { root + "/member/ballast" }
     package static func forcedMarker(in root: String) -> String { root + "/member/forced" }
 
     /// Whether a member of ours or of etcd has its state in `root`. A start that has failed can leave directories

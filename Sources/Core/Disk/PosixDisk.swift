@@ -3,7 +3,20 @@ import Glibc
 
 /// Files of the operating system. It has no state, so one instance serves all threads.
 package final class PosixDisk: Disk, Sendable {
-    package init() {}
+    /// Tries to make room for so many bytes, and may block. Returns whether to repeat the operation.
+    package typealias NoSpaceHandler = @Sendable (_ bytes: Int, _ attempt: Int) -> Bool
+
+    private let onNoSpace: NoSpaceHandler?
+
+    /// - Parameter onNoSpace: is called if a file cannot be created, extended or renamed for lack of space. A failed sync
+    ///   is never repeated.
+    package init(onNoSpace: NoSpaceHandler? = nil) { self.onNoSpace = onNoSpace }
+
+    /// Returns if the operation should be repeated, and throws its error otherwise.
+    private func recover(from error: DiskError, needing bytes: Int = 0, _ attempt: inout Int) throws(DiskError) {
+        attempt += 1
+        guard error.reason == .system(ENOSPC), onNoSpace?(bytes, attempt) == true else { throw error }
+    }
 
     package func createDirectory(_ path: String) throws(DiskError) {
         if mkdir(path, 0o700) == 0 {
@@ -122,11 +135,12 @@ package final class PosixDisk: Disk, Sendable {
         case .readWrite: flags = O_RDWR | O_NOFOLLOW
         case .createNew: flags = O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW
         }
-        let descriptor = moonraft_open(path, flags, 0o600)
-        guard descriptor >= 0 else {
-            throw DiskError(.open, path: path, .system(errno))
+        var attempt = 0
+        while true {
+            let descriptor = moonraft_open(path, flags, 0o600)
+            if descriptor >= 0 { return DiskFile(descriptor: descriptor, path: path) }
+            try recover(from: DiskError(.open, path: path, .system(errno)), &attempt)
         }
-        return DiskFile(descriptor: descriptor, path: path)
     }
 
     package func size(_ file: DiskFile) throws(DiskError) -> UInt64 {
@@ -165,6 +179,7 @@ package final class PosixDisk: Disk, Sendable {
             return
         }
         var done = 0
+        var attempt = 0
         while done < bytes.count {
             let position = try Self.position(offset, done, .write, file)
             let count = pwrite(file.descriptor, base + done, bytes.count - done, position)
@@ -174,7 +189,7 @@ package final class PosixDisk: Disk, Sendable {
                 // No progress and no error: treat it as a full disk instead of looping forever.
                 throw DiskError(.write, path: file.path, .system(ENOSPC))
             } else if errno != EINTR {
-                throw DiskError(.write, path: file.path, .system(errno))
+                try recover(from: DiskError(.write, path: file.path, .system(errno)), needing: bytes.count, &attempt)
             }
         }
     }
@@ -185,6 +200,7 @@ package final class PosixDisk: Disk, Sendable {
 
     package func preallocate(_ file: DiskFile, size: UInt64) throws(DiskError) {
         let length = try Self.position(size, 0, .preallocate, file)
+        var attempt = 0
         while true {
             // posix_fallocate returns its error and does not set errno.
             let code = posix_fallocate(file.descriptor, 0, length)
@@ -192,7 +208,7 @@ package final class PosixDisk: Disk, Sendable {
                 return
             }
             if code != EINTR {
-                throw DiskError(.preallocate, path: file.path, .system(code))
+                try recover(from: DiskError(.preallocate, path: file.path, .system(code)), needing: length, &attempt)
             }
         }
     }
@@ -232,8 +248,9 @@ package final class PosixDisk: Disk, Sendable {
     }
 
     package func rename(_ from: String, to: String) throws(DiskError) {
-        guard Glibc.rename(from, to) == 0 else {
-            throw DiskError(.rename, path: from, .system(errno))
+        var attempt = 0
+        while Glibc.rename(from, to) != 0 {
+            try recover(from: DiskError(.rename, path: from, .system(errno)), &attempt)
         }
     }
 
@@ -268,12 +285,8 @@ package final class PosixDisk: Disk, Sendable {
             Glibc.close(descriptor)
             throw DiskError(.lock, path: path, .system(code))
         }
-        do throws(DiskError) {
-            try write(file, at: 0, Array("\(getpid())\n".utf8))
-        } catch {
-            Glibc.close(descriptor)
-            throw error
-        }
+        // A member must also start on a full disk.
+        try? write(file, at: 0, Array("\(getpid())\n".utf8))
         return file
     }
 

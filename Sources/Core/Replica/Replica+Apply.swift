@@ -57,7 +57,7 @@ extension Replica {
         precondition(
             entry.index == machine.appliedIndex + 1 && entry.index <= raft.commitIndex,
             "entry \(entry.index) is applied after \(machine.appliedIndex), committed is \(raft.commitIndex)")
-        backend.schedule.logGrew(bytes: entry.data.count)
+        backend.schedule.logGrew(bytes: entry.data.count &+ BackendSchedule.logBytesPerEntry)
         proposals.willApply(term: entry.term)
         switch entry.kind {
         case .normal:

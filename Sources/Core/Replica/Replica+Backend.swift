@@ -65,6 +65,7 @@ extension Replica {
         if let records = pending.records { machine.store.release(records) }
         report(backend.schedule.committed(now: now))
         let applied = WALSnapshot(index: pending.appliedIndex, term: pending.appliedTerm)
+        backend.disk.committed(applied)
         let release = backend.schedule.releaseLog(
             through: applied, commitIndex: raft.commitIndex, compactedIndex: raft.log.snapshotIndex)
         if let release { effects.release = release }
@@ -75,12 +76,11 @@ extension Replica {
         completion.waiters.forEach(complete)
     }
 
-    /// The changes that are not in the backend yet, for the last commit before the process ends. No commit may be in
-    /// progress.
+    /// The changes that are not in the backend yet, for the last commit before the process ends.
     ///
-    /// - Returns: nil when everything is committed.
+    /// - Returns: nil when everything is committed, or when the host has given up the commit before.
     package func lastCommit() -> PendingCommit? {
-        awaitsSnapshot ? nil : machine.freeze()
+        awaitsSnapshot || isCommitting ? nil : machine.freeze()
     }
 
     // MARK: Jobs

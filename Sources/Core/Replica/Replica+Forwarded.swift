@@ -67,7 +67,8 @@ extension Replica {
             let admitted = space.admitted(of: entries)
             if !admitted.isEmpty { _ = try append(admitted) }
             leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
-            postpone(space.postponed, of: request)
+            let isFinal = space.isDiskFull && participation.info(of: request.from)?.knowsFullDisks == true
+            giveBack(space.postponed, of: request, isFinal ? .diskFull : .leaderChanged)
         } catch {
             switch error {
             case .notLeader, .transferring:
@@ -82,11 +83,11 @@ extension Replica {
 
     /// Returns commands to their member, with one response for each run of ascending `positions`. After `leaderChanged`
     /// a member of any version proposes a command again at its next tick.
-    private func postpone(_ positions: [Int], of request: PeerRequest) {
+    private func giveBack(_ positions: [Int], of request: PeerRequest, _ error: NodeError) {
         var start = 0
         for end in positions.indices where end + 1 == positions.count || positions[end + 1] != positions[end] + 1 {
             let first = UInt64(positions[start])
-            respond(to: request, skipping: first, count: UInt64(end + 1 - start), .rejected(.leaderChanged))
+            respond(to: request, skipping: first, count: UInt64(end + 1 - start), .rejected(error))
             start = end + 1
         }
     }

@@ -16,8 +16,12 @@ extension Replica {
         }
         if raft.role == .leader {
             let space = findSpace(for: batch.lazy.map(\.proposal.entry), now: now)
-            for position in space.postponed { proposals.park(.proposal(batch[position])) }
-            if !space.postponed.isEmpty { proposals.backOff(term: raft.term, until: ticker.nextTick) }
+            if space.isDiskFull {
+                reject(space.postponed.map { batch[$0] }, .diskFull)
+            } else if !space.postponed.isEmpty {
+                for position in space.postponed { proposals.park(.proposal(batch[position])) }
+                proposals.backOff(term: raft.term, until: ticker.nextTick)
+            }
             let fitting = space.admitted(of: batch)
             if !fitting.isEmpty, proposeHere(fitting) {
                 leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
@@ -114,7 +118,7 @@ extension Replica {
         }
         // As in etcd, a request that never reached Raft does not count as a failed proposal.
         switch error {
-        case .tooManyRequests, .requestTooLarge, .stopped: break
+        case .tooManyRequests, .requestTooLarge, .stopped, .diskFull: break
         default: statistics.failedProposals &+= UInt64(batch.count)
         }
     }

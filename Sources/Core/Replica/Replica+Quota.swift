@@ -1,4 +1,4 @@
-// The leader keeps the writes of all members within its quotas for the database and the key index.
+// The leader keeps the writes of all members within its quotas for the database and the key index, and within its disk.
 //
 // The member that receives a write checks the quota, but it does not see the unfinished writes of other members, and it
 // may lag behind. Only the leader sees them all. It postpones a write that might not fit: the write returns to its
@@ -14,6 +14,8 @@ extension Replica {
     struct SpaceDecision {
         /// Positions in the batch of the commands that must not be appended now, ascending.
         var postponed: [Int] = []
+        /// Whether those commands are rejected instead, because the disks are full.
+        var isDiskFull = false
         /// The cost of the other commands. Charge it to `quotaLedger` once they are in the log.
         var cost: Int64 = 0
 
@@ -27,15 +29,16 @@ extension Replica {
 
     /// Decides which commands the leader may append now. Appends the alarm if the database or the key index is full.
     func findSpace(for entries: some Sequence<[UInt8]>, now: Instant) -> SpaceDecision {
-        var decision = SpaceDecision()
+        var decision = SpaceDecision(isDiskFull: backend.disk.rejectsWrites)
         // A full index leaves no space, whatever the size of the database.
-        guard let quota = machine.store.isIndexFull ? 0 : machine.configuration.effectiveQuotaBytes else {
-            return decision
-        }
-        updateQuotaLedger()
+        let quota = machine.store.isIndexFull ? 0 : machine.configuration.effectiveQuotaBytes
+        if quota == nil, backend.disk.room.bytes == DiskRoom.maxBytes, !decision.isDiskFull { return decision }
+        if leaderState.quotaLedger.term != raft.term { leaderState.quotaLedger = QuotaLedger(raft, machine) }
+        leaderState.quotaLedger.release(through: machine.appliedIndex)
         var budget = QuotaBudget(
             quotaBytes: quota, measuredBytes: machine.storageBytes,
-            unmeasuredBytes: Int64(pendingBytes) + leaderState.quotaLedger.unappliedCost, isCompacting: isCompacting)
+            unmeasuredBytes: Int64(pendingBytes) + leaderState.quotaLedger.unappliedCost, isCompacting: isCompacting,
+            disk: backend.disk)
         // Behind an alarm, writes need no space: they fail at apply.
         var isBehindAlarm = machine.hasNoSpaceAlarm
         for (position, entry) in entries.enumerated() {
@@ -56,8 +59,19 @@ extension Replica {
         return decision
     }
 
+    /// Runs at each tick.
+    func relieveDisk() {
+        announce { [isFull = backend.disk.room.isFull] in $0.isDiskFull = isFull }
+        if !awaitsSnapshot, let release = backend.disk.takeRelease() { effects.release = release }
+        if let target = backend.disk.review(raft, participation, liveness) { try? raft.transferLeadership(to: target) }
+    }
+
+    var exhaustedStorage: StorageUse? { .exhausted(of: machine, pendingBytes: pendingBytes) }
+}
+
+extension StorageUse {
     /// The use of the database or of the key index, whichever is nearer to rejecting writes.
-    var scarcestStorage: StorageUse {
+    static func scarcest(of machine: StateMachine) -> StorageUse {
         let store = machine.store
         let index = StorageUse(
             bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexSoftQuotaBytes), isIndex: true)
@@ -67,7 +81,7 @@ extension Replica {
     }
 
     /// What has caused a NOSPACE alarm of this member; nil if it has no quota.
-    var exhaustedStorage: StorageUse? {
+    static func exhausted(of machine: StateMachine, pendingBytes: Int) -> StorageUse? {
         let store = machine.store
         if store.isIndexFull {
             return StorageUse(
@@ -75,17 +89,5 @@ extension Replica {
         }
         let bytes = machine.storageBytes &+ Int64(pendingBytes)
         return machine.configuration.effectiveQuotaBytes.map { StorageUse(bytes: bytes, quota: $0) }
-    }
-
-    private func updateQuotaLedger() {
-        if leaderState.quotaLedger.term != raft.term {
-            // A new leader inherits the unapplied entries of its predecessors.
-            leaderState.quotaLedger = QuotaLedger(term: raft.term)
-            for index in stride(from: machine.appliedIndex + 1, through: raft.lastIndex, by: 1) {
-                guard let entry = raft.log.entry(at: index), entry.kind == .normal else { continue }
-                leaderState.quotaLedger.charge(QuotaCost.entry(entry.data, store: machine.store), through: index)
-            }
-        }
-        leaderState.quotaLedger.release(through: machine.appliedIndex)
     }
 }

@@ -36,6 +36,7 @@ extension Replica {
         expire(now)
         checkTransfer(now)
         giveUpOverStalledDisk(now)
+        relieveDisk()
         noteLag(now)
         reportLogRepair(now)
         publish(now)
@@ -101,7 +102,7 @@ extension Replica {
     }
 
     private func compactForQuota(_ now: Instant) {
-        let use = scarcestStorage
+        let use = StorageUse.scarcest(of: machine)
         guard
             let target = backend.dueQuotaCompaction(
                 usedBytes: use.bytes, quotaBytes: use.quota,

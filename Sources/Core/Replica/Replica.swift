@@ -142,6 +142,7 @@ package final class Replica {
             raft.reportUnreachable(peer)
         case .persisted(let sequence): persisted(sequence)
         case .backendCommitted(let pending): backendCommitted(pending, now: now)
+        case .diskMeasured(let room): effects.logEvents += backend.disk.measured(room)
         case .snapshotArrived(let message): snapshotArrived(message)
         case .snapshotInstalled(let state): snapshotInstalled(state, now: now)
         case .snapshotSent(let peer, let succeeded):
@@ -174,7 +175,7 @@ package final class Replica {
                 return
             }
             // The leader repeats what is dropped here.
-            if case .append = message.body, isHaltedLogFull || backend.schedule.isBacklogFull {
+            if case .append(let append) = message.body, isHaltedLogFull || backend.drops(append, raft) {
                 return
             }
             step(message)

@@ -7,6 +7,8 @@ struct Hardware {
 
     private let seed: UInt64
     let slowDisks: SlowDisks
+    /// Nil if the disks have no end.
+    var volumes: SimulatedVolumes?
     /// A monotonic clock gains or loses at most this many thousandths.
     let maxDriftPerMille: UInt64
     /// A wall clock is wrong by at most this much.

@@ -40,6 +40,9 @@ extension Simulation {
         process.mailbox.removeAll(keepingCapacity: true)
         let time = clock(process)
         replica.wallClockSecond = Int64(process.clock.wallClock(at: now) / second)
+        if time >= replica.nextWake.nanoseconds {
+            hardware.volumes?.measure(member, process, now: Instant(nanoseconds: time))
+        }
         for input in inputs { replica.handle(input, now: Instant(nanoseconds: time)) }
         if time >= replica.nextWake.nanoseconds { replica.tick(now: Instant(nanoseconds: time)) }
         var rounds = 0

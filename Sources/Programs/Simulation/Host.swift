@@ -22,7 +22,8 @@ extension Simulation {
         if !member.backend.state.damaged.isEmpty { member.loseDatabase() }
         let machine = StateMachine(
             store: MVCCStore(configuration: storeConfiguration),
-            reader: BackendStateRecordReader(member.backend), configuration: machineConfiguration(release))
+            reader: BackendStateRecordReader(member.backend),
+            configuration: .simulated(isPreviousRelease: release == .previous))
         do {
             let recovered = try Recovered(
                 machine: machine, host: SimulatedRecoveryHost(member: member), disk: member.disk,
@@ -97,16 +98,6 @@ extension Simulation {
         return configuration
     }
 
-    private func machineConfiguration(_ release: Release) -> StateMachineConfiguration {
-        var configuration = StateMachineConfiguration()
-        if release == .previous { configuration.supportedFeatureLevel = .oldest }
-        // Short enough that leases of a few seconds get checkpoints.
-        configuration.leaseCheckpointIntervalMilliseconds = 1_500
-        configuration.leaseRevokeRetryMilliseconds = 1_000
-        configuration.outstandingLeaseRevokes = 2
-        return configuration
-    }
-
     private func recoveryOptions(_ member: SimulatedMember, _ release: Release, _ clock: SimulatedClock)
         -> RecoveryOptions
     {
@@ -119,6 +110,7 @@ extension Simulation {
         raft.maxCommittedBytesPerReady = knobs.maxCommittedBytesPerReady
         raft.maxRetainedEntries = knobs.catchUpEntries
         raft.maxCatchUpEntries = knobs.catchUpEntries * 2
+        if hardware.volumes != nil { raft.maxRetainedBytes = FullDiskScenario.retainedSegments * knobs.segmentBytes }
         let wal = walConfiguration
         raft.maxEntryBytes = wal.maxEntryBytes
         var replica = ReplicaConfiguration()
@@ -210,5 +202,17 @@ extension Simulation {
         {
             member.backend.state = file.state
         }
+    }
+}
+
+extension StateMachineConfiguration {
+    fileprivate static func simulated(isPreviousRelease: Bool) -> StateMachineConfiguration {
+        var configuration = StateMachineConfiguration()
+        if isPreviousRelease { configuration.supportedFeatureLevel = .oldest }
+        // Short enough that leases of a few seconds get checkpoints.
+        configuration.leaseCheckpointIntervalMilliseconds = 1_500
+        configuration.leaseRevokeRetryMilliseconds = 1_000
+        configuration.outstandingLeaseRevokes = 2
+        return configuration
     }
 }

@@ -59,6 +59,7 @@ extension Simulation {
         }
         scheduleFault()
         if let mistake { make(mistake) } else { serveClients() }
+        hardware.volumes?.endFaults(of: members)
         guard checker.failure == nil else { return }
         trace.write(now, "the faults end")
         endAllFaults()
@@ -93,6 +94,7 @@ extension Simulation {
                 + "\(checker.committedIndex)")
         for member in voters { takeStateHash(member) }
         writeAgain(limit: limit)
+        FullDiskScenario(self)?.run()
     }
 
     /// Checks that every member accepts a write.

@@ -77,6 +77,8 @@ final class SimulatedDisk: Disk {
 
     init() {}
 
+    var usedBytes: Int { names.values.reduce(0) { $0 + $1.bytes.count } }
+
     // MARK: Crash and damage
 
     /// Ends the process. With `losesPower`, data that was not synced is lost at random: `keepPerMille` of a

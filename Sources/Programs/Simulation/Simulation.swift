@@ -64,7 +64,7 @@ package final class Simulation {
 
     let seed: UInt64
     let knobs: Knobs
-    let hardware: Hardware
+    var hardware: Hardware
     /// Nil if the operator makes no mistake.
     let mistake: Mistake?
     /// Holds the failure of the run.
@@ -134,6 +134,7 @@ package final class Simulation {
         mistake?.adapt(&knobs, random: &random)
         hardware = Hardware(random: &random, isScripted: mistake != nil)
         hardware.adapt(&knobs)
+        if hardware.slowDisks == .none { hardware.volumes = SimulatedVolumes(seed: seed) }
         checker.maxDriftPerMille = hardware.maxDriftPerMille
         self.knobs = knobs
         network = SimulatedNetwork(knobs: knobs, random: random.fork())

@@ -58,14 +58,9 @@ struct ServeCommand: ParsableCommand {
         // End the process at once when there is no safe way to continue. After such an error nothing may be
         // acknowledged, because it may not be durable.
         let fatal: FatalHandler = { message in
-            // LMDB reports a full disk as an I/O error, so add the likely cause. The disk need not be full any more: the
-            // log may have released a segment since.
-            let free = freeBytes(settings.member.dataDirectory)
-            let cause =
-                free < settings.storage.walSegmentBytes + 1 << 20 ? " (little or no space left on the disk)" : ""
+            let free = DiskSpace.usage(settings.member.dataDirectory)?.free ?? 0
             eventLogger.finish(atMost: 200)
-            logger.critical(
-                "stopping", metadata: ["reason": "\(message)\(cause)", "free_bytes": "\(free)"])
+            logger.critical("stopping", metadata: ["reason": "\(message)", "free_bytes": "\(free)"])
             _exit(70)
         }
         try PosixDisk().protect(["member", "fixtures", "sinks", "plugin-tests"], in: settings.member.dataDirectory)
@@ -151,11 +146,4 @@ struct ServeCommand: ParsableCommand {
                 "later-entries": "\(outcome.laterEntries)",
             ])
     }
-}
-
-/// Free bytes on the file system of `path`. A full disk explains many errors.
-private func freeBytes(_ path: String) -> UInt64 {
-    var statistics = statvfs()
-    guard statvfs(path, &statistics) == 0 else { return 0 }
-    return UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize)
 }

@@ -6,6 +6,7 @@
 
 import Glibc
 import MoonraftBase
+import MoonraftDisk
 import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStorage
@@ -21,6 +22,7 @@ struct RebuildState {
 extension BackendThread {
     /// Bytes of records copied between two pauses.
     private static let rebuildStepBytes = 4 << 20
+    private static let rebuildMarginBytes: UInt64 = 256 << 10
     /// Deletions repeated in one transaction; each may change a page.
     private static let rebuildDeletions = 20_000
     /// The maximum number of deletions recorded during a rebuild (64 MB).
@@ -43,7 +45,9 @@ extension BackendThread {
                 let converts = checksums != backend.hasChecksums
                 guard before.freePages > 0 || converts else { return done(.done) }
                 let directory = backend.path
-                try DiskSpace.check(directory, for: before.inUseBytes)
+                // A defragmentation gives space back, so it may use nearly all that is free.
+                volume?.lendBallast(toFree: before.inUseBytes + Self.rebuildMarginBytes)
+                try DiskSpace.check(directory, for: before.inUseBytes, leaving: Self.rebuildMarginBytes)
                 let rebuild = try BackendRebuild(
                     of: backend, checksums: checksums, mayBeginCompression: mayBeginCompression)
                 rebuildNotes.withLock { $0 = RebuildState() }
@@ -100,7 +104,7 @@ extension BackendThread {
                 if notes.1 > Self.maxNotedDeletions {
                     return .failed("too many records were deleted in the meantime; try again")
                 }
-                try DiskSpace.check(directory, for: 0)
+                try DiskSpace.check(directory, for: 0, leaving: Self.rebuildMarginBytes)
                 let bytes = try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes)
                 status.backend.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
                 if bytes < Self.rebuildStepBytes { return nil }

@@ -26,11 +26,14 @@ final class BackendThread: Sendable {
     private static let burstBytes = 64 << 20
 
     let backend: Backend
+    /// Nil if the disk has no budget.
+    let volume: DataVolume?
     private let jobs = Mailbox<Job>(capacity: 64)
     let fatal: FatalHandler
     let status: NodeStatus
     private let slowTime: Duration
     private let onCommitted: @Sendable (PendingCommit) -> Void
+    private let onDiskMeasured: @Sendable (DiskRoom) -> Void
     let onDamage: @Sendable (Damage) -> Void
     private let onSlow: @Sendable (Duration) -> Void
     private let report: LogEventHandler
@@ -41,9 +44,10 @@ final class BackendThread: Sendable {
     let rebuildThread = Mutex<OwnedThread?>(nil)
 
     init(
-        backend: Backend, slowTime: Duration, status: NodeStatus,
+        backend: Backend, volume: DataVolume? = nil, slowTime: Duration, status: NodeStatus,
         report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
+        onDiskMeasured: @escaping @Sendable (DiskRoom) -> Void = { _ in },
         onDamage: @escaping @Sendable (Damage) -> Void = { _ in },
         onSlow: @escaping @Sendable (Duration) -> Void
     ) {
@@ -52,6 +56,8 @@ final class BackendThread: Sendable {
         self.slowTime = slowTime
         self.fatal = fatal
         self.onCommitted = onCommitted
+        self.volume = volume
+        self.onDiskMeasured = onDiskMeasured
         self.onDamage = onDamage
         self.onSlow = onSlow
         self.report = report
@@ -60,6 +66,7 @@ final class BackendThread: Sendable {
     }
 
     func start() {
+        measureDisk()
         thread.withLock { $0 = OwnedThread(name: "backend") { [self] in run() } }
     }
 
@@ -112,10 +119,12 @@ final class BackendThread: Sendable {
                 writtenBytes = 0
                 moonraft_return_free_memory()
             }
+            var hasCommitted = false
             for job in batch {
                 switch job {
                 case .commit(let pending):
                     write(pending, reader)
+                    hasCommitted = true
                     writtenBytes += pending.records?.recordBytes ?? 0
                 case .install(let file, let keptPath, let store, let done):
                     installNow(file, keepingOldAs: keptPath, store, done)
@@ -123,9 +132,37 @@ final class BackendThread: Sendable {
                 case .stop: return
                 }
             }
-            freeReplacedFiles()
+            if !hasCommitted { measureDisk() }
+            freeUnusedSpace()
             backend.watchPageFaults(now: Instant.now)
-            for overrun in backend.enforceReadLimits(now: Instant.now) { report(.longReadEnded(overrun)) }
+        }
+    }
+
+    private func freeUnusedSpace() {
+        freeReplacedFiles()
+        for overrun in backend.enforceReadLimits(now: Instant.now) { report(.longReadEnded(overrun)) }
+    }
+
+    private func measureDisk() {
+        if let room = volume?.measure(status.backend) { onDiskMeasured(room) }
+    }
+
+    /// Commits, and waits for as long as the disk is full.
+    private func update(_ pending: PendingCommit) throws(BackendError) {
+        var shortage: BackendError?
+        for attempt in 1... {
+            do throws(BackendError) {
+                return try backend.update(mayBeginCompression: mayBeginCompression) {
+                    transaction throws(BackendError) in try transaction.write(pending)
+                }
+            } catch {
+                // If LMDB could not write its meta page, it rejects all later transactions. The file is not damaged.
+                guard error.isDiskFull else { throw shortage ?? error }
+                shortage = error
+                guard volume?.makeRoom(for: .database, attempt: attempt) == true else { throw error }
+                freeUnusedSpace()
+                measureDisk()
+            }
         }
     }
 
@@ -134,10 +171,10 @@ final class BackendThread: Sendable {
         // Deleting a record reads its pages.
         if let deletionReader, deletionReader.isCold { deletionReader.prefetch(pending.deletedRevisions, waits: true) }
         do throws(BackendError) {
-            try backend.update(mayBeginCompression: mayBeginCompression) { transaction throws(BackendError) in
-                try transaction.write(pending)
-            }
+            try update(pending)
         } catch {
+            // The member is stopping. Its log has these entries, and the next start applies them again.
+            if error.isDiskFull, volume?.mayWait.load(ordering: .relaxed) == false { return }
             guard error.isDamage else { fatal("\(error)") }
             return onDamage(.failedCommit("\(error)"))
         }
@@ -149,6 +186,7 @@ final class BackendThread: Sendable {
         status.backend.committedRecordBytes.wrappingAdd(pending.records?.recordBytes ?? 0, ordering: .relaxed)
         if elapsed > slowTime { onSlow(elapsed) }
         publishSizes()
+        measureDisk()
         onCommitted(pending)
     }
 

@@ -22,6 +22,7 @@ final class LogWriter: Sendable {
 
     private let jobs: Mailbox<Job>
     private let wal: Mutex<WALBox>
+    private let volume: DataVolume
     /// Jobs that the log thread has queued or is running: batches, releases, segment preparation.
     private let outstanding = Atomic<Int>(0)
     /// The duration of the last sync in nanoseconds.
@@ -39,6 +40,7 @@ final class LogWriter: Sendable {
     private static let quickSyncTime: Duration = .milliseconds(2)
     /// Time between the steps that prepare a segment while no batch arrives.
     private static let preparationPause: Duration = .milliseconds(5)
+    private static let minRoomForSlowRelease: Int64 = 512 << 20
 
     /// The log. The mutex confines it to one thread at a time.
     private struct WALBox: ~Copyable {
@@ -51,7 +53,7 @@ final class LogWriter: Sendable {
     ///     with it.
     ///   - onSlow: called with the duration of a sync over `slowTime`.
     init(
-        wal: WAL, queueLength: Int, slowTime: Duration, status: NodeStatus,
+        wal: WAL, volume: DataVolume, queueLength: Int, slowTime: Duration, status: NodeStatus,
         fatal: @escaping FatalHandler, onPersisted: @escaping @Sendable (UInt64, (any TurnLoop)?) -> Void,
         onSlow: @escaping @Sendable (Duration) -> Void
     ) {
@@ -59,6 +61,7 @@ final class LogWriter: Sendable {
         // The caller hands the log over. From here on it is only used under the mutex.
         nonisolated(unsafe) let given = wal
         self.wal = Mutex(WALBox(wal: given))
+        self.volume = volume
         self.status = status
         self.slowTime = slowTime
         self.fatal = fatal
@@ -76,9 +79,10 @@ final class LogWriter: Sendable {
     /// Whether the log thread has nothing to do.
     var isIdle: Bool { outstanding.load(ordering: .acquiring) == 0 }
 
-    /// Whether `persistNow` would neither wait for the log thread nor for a slow disk.
+    /// Whether `persistNow` would neither wait for the log thread nor for a slow or full disk.
     var isIdleAndQuick: Bool {
         isIdle && .nanoseconds(lastSync.load(ordering: .relaxed)) < Self.quickSyncTime
+            && volume.hasReserve.load(ordering: .relaxed)
     }
 
     /// Writes a batch on the calling thread. Call it only when `isIdleAndQuick`.
@@ -102,7 +106,9 @@ final class LogWriter: Sendable {
         let start = Instant.now
         var recordedAt = start
         wal.withLock { box in
-            let held = HeldSegments(in: box.wal.directory, status.background)
+            // A disk that is short of space needs the blocks at once.
+            let isUrgent = volume.roomBytes.load(ordering: .relaxed) < Self.minRoomForSlowRelease
+            let held = isUrgent ? nil : HeldSegments(in: box.wal.directory, status.background)
             do { try box.wal.release(release) { recordedAt = Instant.now } } catch { fatal("\(error)") }
             _ = consume held
         }
@@ -193,7 +199,7 @@ final class LogWriter: Sendable {
         outstanding.add(1, ordering: .acquiringAndReleasing)
         defer { outstanding.subtract(1, ordering: .acquiringAndReleasing) }
         return wal.withLock { box in
-            guard box.wal.needsPreparation else { return false }
+            guard box.wal.needsPreparation, volume.hasRoomForSpareSegment else { return false }
             do { try box.wal.prepareSegment() } catch { fatal("\(error)") }
             return box.wal.needsPreparation
         }

@@ -16,6 +16,7 @@ import Synchronization
 package final class Node: Sendable {
     package let store: MVCCStore
     package let status: NodeStatus
+    package let volume: DataVolume
     package let bus = EventBus()
     /// The sessions of users who have logged in.
     package let tokens: SessionTokens
@@ -114,9 +115,10 @@ package final class Node: Sendable {
             status.availability.publish(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
+            volume = opened.volume
             let slow = options.slowDiskTime
             writer = LogWriter(
-                wal: opened.recovered.wal, queueLength: options.mailboxCapacity,
+                wal: opened.recovered.wal, volume: opened.volume, queueLength: options.mailboxCapacity,
                 slowTime: slow, status: status, fatal: fatal,
                 onPersisted: { sequence, loop in
                     mailbox.post(.persisted(sequence: sequence), wakes: false)
@@ -127,8 +129,10 @@ package final class Node: Sendable {
                     bus.publish([.slowDisk(operation: .walSync, took: took)])
                 })
             backend = BackendThread(
-                backend: opened.backend, slowTime: slow, status: status, report: report, fatal: fatal,
+                backend: opened.backend, volume: opened.volume, slowTime: slow, status: status, report: report,
+                fatal: fatal,
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
+                onDiskMeasured: { mailbox.post(.diskMeasured($0)) },
                 onDamage: { mailbox.post(.damaged($0)) },
                 onSlow: { took in
                     report(.slowCommit(took: took, limit: slow))
@@ -151,10 +155,7 @@ package final class Node: Sendable {
                     OpenedReplica(
                         replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
                         membership: opened.recovered.membershipStore, knownPeers: opened.knownPeers)))
-            if let cut = opened.recovered.tornTail { report(.unfinishedWriteCut(at: "\(cut)")) }
-            if let loss = opened.recovered.logLoss {
-                report(.damagedLogDiscarded(reason: loss, isSoleVoter: isSoleVoter))
-            }
+            opened.logEvents.forEach(report)
             let took = Instant.now - begun
             if took > Self.slowRecoveryTime {
                 report(.slowRecovery(took: took, entries: replayedEntries, revision: store.currentRevision))
@@ -184,6 +185,7 @@ package final class Node: Sendable {
         if !opened.knownPeers.isEmpty {
             peers.setMembers(opened.knownPeers, removed: [])
         }
+        volume.mayWait.store(true, ordering: .relaxed)
         writer.start()
         backend.start()
         hashes.start()
@@ -194,6 +196,7 @@ package final class Node: Sendable {
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
                 damagedDatabases: disk.damagedDatabases,
+                setAsideCopies: SetAsideCopies(options, clusterID: clusterID),
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, logins: logins,
                 sinks: sinks,
                 slowApplyTime: options.slowApplyTime, report: report, fatal: fatal,
@@ -244,6 +247,7 @@ package final class Node: Sendable {
     /// - Returns: what the data directory holds now; nil if it is damaged.
     @discardableResult
     package func stop() -> LineageSummary? {
+        volume.mayWait.store(false, ordering: .relaxed)
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
         checkpoints.stop()

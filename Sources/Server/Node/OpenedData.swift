@@ -14,6 +14,7 @@ import MoonraftThreads
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
     let directory: DataDirectory
+    let volume: DataVolume
     let backend: Backend
     let files: ReceivedSnapshots
     let machine: StateMachine
@@ -25,9 +26,22 @@ struct OpenedData {
     var clusterID: UInt64 { recovered.wal.metadata.clusterID }
     var memberID: MemberID { recovered.wal.metadata.memberID }
 
+    /// What the start has done to the log.
+    var logEvents: [NodeLogEvent] {
+        var events: [NodeLogEvent] = []
+        if let cut = recovered.tornTail { events.append(.unfinishedWriteCut(at: "\(cut)")) }
+        if let loss = recovered.logLoss {
+            events.append(.damagedLogDiscarded(reason: loss, isSoleVoter: recovered.replica.isSoleVoter))
+        }
+        return events
+    }
+
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
-        let disk = PosixDisk()
-        directory = try DataDirectory(root: options.dataDirectory, disk: disk)
+        directory = try DataDirectory(root: options.dataDirectory, disk: PosixDisk())
+        var options = options
+        options.wal = DiskBudget.fit(options.wal, freeBytes: DiskSpace.freeBytes(directory.member))
+        volume = DataVolume(directory, budget: DiskBudget(options.wal))
+        let disk = volume.disk
         savedIndex = SavedIndex(directory, options)
         let isNew = try !WAL.exists(disk: disk, directory: directory.wal)
         let membership = isNew ? nil : MembershipStore(disk: disk, directory: directory.member).load()

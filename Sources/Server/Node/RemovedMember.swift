@@ -10,7 +10,9 @@ package struct RemovedMember {
     private static let markerName = "removed"
     /// Holds the `LineageSummary` of a member that was intact when it was removed.
     private static let lineageName = "removed-history"
-    private static let asideName = "member.removed"
+    static let asideName = "member.removed"
+    /// What is to be deleted gets this name first, so a crash cannot leave a part of it under a name that counts.
+    static let trashName = "member.deleted"
 
     private let disk = PosixDisk()
     private let directory: DataDirectory
@@ -26,6 +28,8 @@ package struct RemovedMember {
     ///
     /// - Parameter lineage: what the directory holds; nil if it is damaged.
     package static func mark(in root: String, clusterID: UInt64, lineage: LineageSummary?) throws(DiskError) {
+        // A removed member needs no reserve, and on a full disk the marks need its space.
+        try? PosixDisk().remove(DataDirectory.ballast(in: root))
         if let lineage { try file(lineageName, in: root + "/member").replace(with: lineage.encoded) }
         try file(markerName, in: root + "/member").replace(with: Array(clusterID.hexadecimal.utf8))
     }
@@ -47,9 +51,9 @@ package struct RemovedMember {
             present: Self.lineage(in: directory.member), earlier: isSameCluster ? Self.lineage(in: path) : nil)
         let forced = DataDirectory.forcedMarker(in: directory.root)
         let wasForced = FileManager.default.fileExists(atPath: forced)
-        // What is to be deleted gets this name first, so a crash cannot leave a part of it under a name that counts.
-        let trash = directory.root + "/member.deleted"
+        let trash = directory.root + "/" + Self.trashName
         try? FileManager.default.removeItem(atPath: trash)
+        try? disk.remove(directory.ballast)
         var earlier: String?
         if decision != .discard, FileManager.default.fileExists(atPath: path) {
             earlier = decision == .keepBoth ? try unusedName(after: path) : nil
@@ -73,10 +77,13 @@ package struct RemovedMember {
     }
 
     private func unusedName(after path: String) throws(DiskError) -> String {
-        let numbers = try disk.list(directory.root).compactMap { name in
-            name.hasPrefix(Self.asideName + ".") ? UInt32(name.dropFirst(Self.asideName.count + 1)) : nil
+        "\(path).\(UInt64(try Self.numbersOfCopies(in: directory.root).max() ?? 0) + 1)"
+    }
+
+    static func numbersOfCopies(in root: String) throws(DiskError) -> [UInt32] {
+        try PosixDisk().list(root).compactMap { name in
+            name.hasPrefix(asideName + ".") ? UInt32(name.dropFirst(asideName.count + 1)) : nil
         }
-        return "\(path).\(UInt64(numbers.max() ?? 0) + 1)"
     }
 
     private static func file(_ name: String, in member: String) -> SmallFile {

@@ -23,6 +23,7 @@ struct ReplicaParts {
     let hashes: HashThread
     let scrubber: Scrubber
     let damagedDatabases: DamagedDatabases
+    let setAsideCopies: SetAsideCopies
     let files: ReceivedSnapshots
     let loops: TurnLoops
     let peers: any PeerLinks
@@ -107,6 +108,7 @@ final class ReplicaDriver {
             replica.handle(input, now: now)
             // The committed bytes are no longer pending, and the next input may be a write that needs space.
             if case .backendCommitted = input { updateStorageBytes() }
+            if case .snapshotInstalled = input { removeRedundantCopies() }
         }
         parts.status.mailbox.queuedBytes.subtract(
             replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
@@ -303,6 +305,16 @@ final class ReplicaDriver {
         publishPlugins()
         publishTimers()
         events.append(.auth(revision: replica.machine.auth.revision))
+    }
+
+    /// Call it directly after a snapshot has been installed, while the state is that of a verified file.
+    private func removeRedundantCopies() {
+        guard !replica.machine.hasCorruptAlarm, let present = replica.lineageSummary else { return }
+        parts.backend.performWithoutLimit { [copies = parts.setAsideCopies, report = parts.report] _ in
+            for path in copies.paths where copies.remove(path, ifContainedIn: present) {
+                report(.note(.info, "deleted \"\(path)\", because this member has all of its entries"))
+            }
+        }
     }
 
     // MARK: Events

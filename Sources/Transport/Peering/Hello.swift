@@ -205,6 +205,7 @@ extension PeerInfo {
         precedence.concession = Precedence.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
         precedence.isUnused = hello.isUnused
         isDamaged = hello.isDamaged
+        isDiskFull = hello.isDiskFull
     }
 
     fileprivate func write(to hello: inout Format_Hello) {
@@ -223,5 +224,6 @@ extension PeerInfo {
         hello.concession = UInt32(precedence.concession.rawValue)
         hello.isUnused = precedence.isUnused
         hello.isDamaged = isDamaged
+        hello.isDiskFull = isDiskFull
     }
 }

@@ -93,6 +93,7 @@ final class SnapshotReceiver {
         else { return fail("the header is no snapshot message of its sender to this member") }
         self.length = length
         state = .streaming(raft, remaining: length)
+        context.onDisk({ [file] in file.value.checkSpace(for: length) }, completion: { self.wrote(0, $0) })
     }
 
     private func write(_ bytes: [UInt8]?, count: Int) {

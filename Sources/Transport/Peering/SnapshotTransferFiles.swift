@@ -135,6 +135,20 @@ final class IncomingFile {
         return digests
     }
 
+    /// Refuses a file of this length unless it fits, so that it does not fill the disk in vain.
+    ///
+    /// - Returns: the error; nil if it fits.
+    func checkSpace(for length: UInt64) -> String? {
+        var status = stat()
+        let present = stat(partialPath, &status) == 0 ? UInt64(status.st_size) : 0
+        do throws(DiskSpace.Missing) {
+            try DiskSpace.check(directory, for: length - min(length, present), leaving: Self.bytesPerStep)
+            return nil
+        } catch {
+            return fail("\(error)")
+        }
+    }
+
     /// Writes the next bytes. For nil, it keeps the next block of the earlier transfer.
     ///
     /// - Returns: the first error of this or an earlier call; nil when there was none.

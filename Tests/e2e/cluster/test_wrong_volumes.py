@@ -125,7 +125,7 @@ def roll_back(member, older):
     copy_volume(older, member.data)
 
 
-def test_a_managed_member_with_an_outdated_or_damaged_directory_joins_again_and_keeps_each_copy(tmp_path):
+def test_a_managed_member_with_an_outdated_or_damaged_directory_joins_again_and_keeps_only_the_copies_that_matter(tmp_path):
     site = Site(tmp_path)
     site.form(3)
     leader, member, _ = site.roles()
@@ -139,8 +139,9 @@ def test_a_managed_member_with_an_outdated_or_damaged_directory_joins_again_and_
         says(member.spawn(), "set the removed member aside", count)
         assert site.settle(3)[member.name] != old_id and member.alive()
         assert read(member, b"key/") == written
+    says(member, "because this member has all of its entries", 2)
     copies = sorted(member.data.glob("member.removed*"))
-    assert [copy.name for copy in copies] == ["member.removed", "member.removed.1", "member.removed.2"]
+    assert [copy.name for copy in copies] == ["member.removed"]
     assert all(holds(copy, written[b"key/first/000"]) for copy in copies)
     assert alarms(leader) == set()
 

@@ -10,7 +10,6 @@ import stat
 import subprocess
 import time
 
-import grpc
 import pytest
 
 from harness import NOT_APPLICABLE, Server, compare, eventually, put_op, run, run_to_end
@@ -268,40 +267,6 @@ def test_a_copied_directory_serves_the_same_data_despite_its_lock_file(tmp_path,
     member.start()
     check(member, known)
     member.stop()
-
-
-def test_full_disk_stops_the_process_and_loses_nothing(tmp_path, binary):
-    """On a file system of 40 MB: the write that does not fit is never acknowledged, the process says why it ends, and
-    with room again everything acknowledged is there."""
-    disk = tmp_path / "disk"
-    disk.mkdir()
-    mount = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m,mode=0700", "tmpfs", str(disk)], capture_output=True)
-    if mount.returncode != 0:
-        pytest.skip(NOT_APPLICABLE + "cannot mount a small file system here")
-    member = Server(tmp_path, flags=["--storage.wal-segment-size", "4MiB", "--snapshot-count", "1000000"])
-    member.data = disk / "data"
-    known = {}
-    try:
-        member.start()
-        with member.client() as client:
-            for number in range(200):
-                key = b"d/%d" % number
-                try:
-                    known[key] = client.put(key, os.urandom(500_000), timeout=10).header.revision
-                except grpc.RpcError:
-                    break
-        assert 5 < len(known) < 100
-        assert member.process.wait(15) != 0
-        assert "space" in member.tail().lower(), member.tail()
-        member.log.close()
-        run(["mount", "-o", "remount,size=200m", str(disk)])
-        member.start()
-        with member.client() as client:
-            pairs = {kv.key: kv.mod_revision for kv in client.prefix(b"d/").kvs}
-        assert {k: v for k, v in pairs.items() if k in known} == known
-    finally:
-        member.stop()
-        subprocess.run(["umount", "-l", str(disk)], check=False)
 
 
 def test_other_cluster_s_name_and_urls_do_not_change_identity(tmp_path, binary):

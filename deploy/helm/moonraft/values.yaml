@@ -21,6 +21,7 @@ fullnameOverride: ""
 clusterDomain: ""
 
 # The volume of each member. Kubernetes rejects a change after the installation.
+# This size fits the default quota; docs/operating/sizing.md has the formula.
 storage:
   size: 8Gi
   # Empty means `global.storageClass` or `global.defaultStorageClass`, or else the default class.

@@ -138,7 +138,9 @@ package struct Recovered {
             machine, wal: wal, kept: kept, hasTornTail: tornTail != nil, peerInfo: peerInfo, membership: membership,
             isStateLost: isStateLost, options: options)
         // The full segments of earlier runs count too, or a member that restarts often would never release them.
-        replica.backend.schedule.logGrew(bytes: (wal.segmentCount - 1) * options.wal.segmentBytes)
+        replica.backend.schedule.logGrew(bytes: (wal.segmentCount - 1) * options.wal.fileBytes)
+        // On a full disk, the first commit may need the space of these segments.
+        replica.backend.disk.committed(WALSnapshot(index: machine.appliedIndex, term: machine.appliedTerm))
         if isStateLost {
             let reason = "it is missing, or older than the start of the log"
             replica.handle(.damaged(.file(options.damage ?? reason)), now: options.now)

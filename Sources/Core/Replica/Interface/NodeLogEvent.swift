@@ -45,6 +45,9 @@ package enum NodeLogEvent: Sendable, Equatable {
     case recordDamaged(revision: Int64, key: [UInt8]?, isRepairable: Bool)
     case databaseDamaged(reason: String, isRepairable: Bool)
     case damageGone
+    /// The disk has no room for writes that add data.
+    case diskFull
+    case diskHasRoom
     case repairStarted
     case repairWaits(since: Duration, leader: MemberName?, isLeader: Bool)
     case repairRequested(MemberName)
@@ -102,7 +105,8 @@ extension NodeLogEvent {
     package struct Topic: Hashable, Sendable {
         package enum Kind: Sendable {
             case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
-                slowRequest, rejection, watch, peer, start, users, plugins, backup, damage, repair, note, etcdLine
+                slowRequest, rejection, watch, peer, start, users, plugins, backup, damage, repair, diskSpace, note,
+                etcdLine
         }
 
         package var kind: Kind
@@ -135,6 +139,8 @@ extension NodeLogEvent {
         case .longReadEnded: Topic(kind: .snapshot, subject: 1)
         case .backupSaved, .backupFailed: Topic(kind: .backup)
         case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
+        case .diskFull: Topic(kind: .diskSpace)
+        case .diskHasRoom: Topic(kind: .diskSpace, subject: 1)
         case .slowSync: Topic(kind: .slowSync)
         case .slowCommit: Topic(kind: .slowCommit)
         case .slowApply: Topic(kind: .slowApply)

@@ -56,6 +56,8 @@ package enum ReplicaInput: Sendable {
     case persisted(sequence: UInt64)
     /// The backend has committed these frozen changes.
     case backendCommitted(PendingCommit)
+    /// The room on the disk has changed. The effect of a commit must be reported before `backendCommitted`.
+    case diskMeasured(DiskRoom)
     /// A snapshot has arrived, was checked and is durable as a file. `message` is the leader's message with the
     /// index of the data that was actually sent.
     case snapshotArrived(Message)

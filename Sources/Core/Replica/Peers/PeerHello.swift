@@ -29,6 +29,8 @@ package struct PeerInfo: Equatable, Sendable {
     package var precedence = Precedence()
     /// Whether its database is damaged.
     package var isDamaged = false
+    /// Whether its disk has no room for writes that add data. Versions before 0.7 never say so.
+    package var isDiskFull = false
 
     package init() {}
 
@@ -37,6 +39,9 @@ package struct PeerInfo: Equatable, Sendable {
 
     /// Hashes are not stored, so two members compare them whatever the cluster's level is.
     var comparesHashes: Bool { supportedFeatureLevel >= .version06 }
+
+    /// Whether it can decode `NodeError.diskFull`.
+    var knowsFullDisks: Bool { supportedFeatureLevel >= .version07 }
 
     /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
     package func knowsLaterMembership(than other: PeerInfo) -> Bool { membershipIndex > other.membershipIndex }

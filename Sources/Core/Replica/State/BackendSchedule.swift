@@ -24,6 +24,9 @@ struct BackendSchedule {
         var isCommitting = false
     }
 
+    /// What the log writes for an entry beside its payload, at most: its header and padding, and a record of the commit index.
+    static var logBytesPerEntry: Int { 96 }
+
     private let configuration: ReplicaConfiguration
     /// Entries applied and bytes written since the last freeze.
     private var unfrozenEntries = 0

@@ -26,7 +26,8 @@ struct BackendWork {
         var hasNewCommit: Bool
     }
 
-    // These two keep their own state private.
+    // These three keep their own state private.
+    var disk = DiskPressure()
     var schedule: BackendSchedule
     var outgoingSnapshots: OutgoingSnapshots
 
@@ -66,6 +67,18 @@ struct BackendWork {
         }
         if !nextDefragmentation.isEmpty, isFileIdle, !awaitsSnapshot, !schedule.isCompacting { return .defragment }
         return nil
+    }
+
+    // MARK: Back-pressure
+
+    /// Whether a follower lacks the memory or the disk space for more entries until the backend has committed.
+    @inline(__always) mutating func drops(_ append: Message.AppendRequest, _ raft: RaftCore) -> Bool {
+        schedule.isBacklogFull || disk.drops(append, raft, pendingBytes: schedule.pendingBytes)
+    }
+
+    /// Since when a commit has kept this member from taking entries; nil if none does.
+    @inline(__always) func blockingSince(lastIndex: LogIndex) -> Instant? {
+        schedule.isBacklogFull || disk.missedCommit > lastIndex ? schedule.committingSince : nil
     }
 
     // MARK: Installing a snapshot

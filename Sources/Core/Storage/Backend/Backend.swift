@@ -93,7 +93,7 @@ package final class Backend: Sendable {
     /// Runs one write transaction and makes it durable before returning. If `body` throws, nothing changes.
     ///
     /// One caller at a time; a second one waits. After a failed commit the backend is unusable, and the caller must
-    /// stop the process.
+    /// stop the process, unless the error `isDiskFull`.
     ///
     /// - Parameter mayBeginCompression: whether the file may change to format 3, which earlier releases cannot read.
     package func update<Result>(

@@ -24,10 +24,15 @@ package enum BackendError: Error, Equatable, Sendable {
     /// A file operation outside of LMDB failed.
     case disk(DiskError)
     /// LMDB or the system reported an error. After a failed commit the process must stop, because the contents of
-    /// the disk are unknown.
+    /// the disk are unknown. ``isDiskFull`` is the exception.
     case failed(operation: String, path: String, code: Int32, text: String)
     /// An earlier commit failed with this message, so nothing more can be written.
     case poisoned(String)
+
+    /// Whether a transaction was dropped for lack of disk space. It may be repeated.
+    package var isDiskFull: Bool {
+        if case .failed(_, _, ENOSPC, _) = self { true } else { false }
+    }
 
     /// Whether the contents of the file are at fault, so that a good copy would help.
     package var isDamage: Bool {

@@ -1,4 +1,5 @@
 import CMoonraftLMDB
+import Glibc
 import MoonraftKVCodec
 
 /// A write transaction. It is valid inside the `Backend.update` call that provides it, on the same thread.
@@ -27,11 +28,16 @@ package final class BackendTransaction {
             throw error
         }
         // The next writer may begin as soon as the commit ends, and must find the new summary.
-        environment.summary.withLock { [summary = transaction.summary] in $0 = summary }
+        let previous = environment.summary.withLock { [summary = transaction.summary] in exchange(&$0, with: summary) }
         do throws(BackendError) {
-            try environment.check(mdb_txn_commit(transaction.end()), "commit to")
+            try environment.check(transaction.commit(), "commit to")
         } catch {
-            environment.poison.withLock { $0 = error.description }
+            // LMDB writes only to unused pages before it switches to them, so a later transaction can write them again.
+            if error.isDiskFull {
+                environment.summary.withLock { $0 = previous }
+            } else {
+                environment.poison.withLock { $0 = error.description }
+            }
             throw error
         }
         return result
@@ -140,6 +146,14 @@ package final class BackendTransaction {
     }
 
     // MARK: - End
+
+    /// - Returns: LMDB's result code.
+    private func commit() -> Int32 {
+        errno = 0
+        let code = mdb_txn_commit(end())
+        // A write that takes the last free block is short. LMDB reports that as EIO, although no system call has failed.
+        return code == EIO && errno != EIO ? ENOSPC : code
+    }
 
     private func end() -> OpaquePointer {
         let ended = pointer

@@ -57,7 +57,7 @@ package final class LongRead: Sendable {
         let doubled = 2 * inUseBytes - min(2 * inUseBytes, size)
         let wanted = configuration.maxGrowthUnderSnapshot ?? min(max(doubled, Self.minimumGrowthBytes), map / 4)
         // Leave room for the writer's commits, whatever is being read.
-        let room = min(map - min(map, size + map / 16), Self.freeBytes(environment.path) / 2)
+        let room = min(map - min(map, size + map / 16), DiskSpace.freeBytes(environment.path) / 2)
         self.purpose = purpose
         path = environment.path
         startBytes = size
@@ -110,13 +110,6 @@ package final class LongRead: Sendable {
             running = nil
             return Overrun(purpose: purpose, limit: limit, duration: now - times.start, grownBytes: grown)
         }
-    }
-
-    private static func freeBytes(_ directory: String) -> UInt64 {
-        var statistics = statvfs()
-        guard statvfs(directory, &statistics) == 0 else { return .max }
-        let (bytes, overflow) = UInt64(statistics.f_bavail).multipliedReportingOverflow(by: UInt64(statistics.f_frsize))
-        return overflow ? .max : bytes
     }
 }
 

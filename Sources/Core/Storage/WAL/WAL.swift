@@ -98,7 +98,7 @@ package final class WAL {
     /// Whether the first segment is not ready, or the current one is half full and the next one is not ready. See
     /// `prepareSegment`.
     package var needsPreparation: Bool {
-        !unwritten.isEmpty || (!isPrepared && writer.offset >= UInt64(configuration.segmentBytes / 2))
+        !unwritten.isEmpty || (!isPrepared && writer.offset >= UInt64(configuration.fileBytes / 2))
     }
 
     private var isPrepared: Bool { spare?.unwritten.isEmpty == true }
@@ -235,7 +235,7 @@ package final class WAL {
             } else if let spare {
                 if !isPrepared { self.spare?.unwritten = try prepare(spare.unwritten, of: spare.writer) }
             } else {
-                spare = Spare(writer: try makeSpare(), unwritten: 0..<UInt64(configuration.segmentBytes))
+                spare = Spare(writer: try makeSpare(), unwritten: 0..<UInt64(configuration.fileBytes))
             }
         }
         return !isPrepared
@@ -293,7 +293,7 @@ package final class WAL {
         for cut in encoder.cuts {
             // Create the next segment's file before this segment's end record is written. An end record without a
             // next segment therefore means that the next segment was lost.
-            let next = try makeSegment(cut.header)
+            let next = try makeSegment(cut.header, bytes: cut.fileBytes)
             try write(from: written, to: cut.bufferOffset)
             try disk.synchronize(writer.file)
             try disk.close(writer.file)
@@ -311,8 +311,9 @@ package final class WAL {
         statistics.bytesWritten &+= UInt64(end - start)
     }
 
-    private func makeSegment(_ header: WALSegmentHeader) throws(DiskError) -> WALSegmentWriter {
+    private func makeSegment(_ header: WALSegmentHeader, bytes: Int) throws(DiskError) -> WALSegmentWriter {
         let next = if let spare = spare.take() { spare.writer } else { try makeSpare() }
+        if bytes > configuration.fileBytes { try disk.preallocate(next.file, size: UInt64(bytes)) }
         try WAL.name(next, header, disk: disk, directory: directory)
         segments.append(
             Segment(sequence: header.sequence, firstIndex: header.firstIndex, name: header.name))
@@ -320,7 +321,7 @@ package final class WAL {
     }
 
     private func makeSpare() throws(DiskError) -> WALSegmentWriter {
-        try WAL.makeSpare(disk: disk, directory: directory, bytes: configuration.segmentBytes)
+        try WAL.makeSpare(disk: disk, directory: directory, bytes: configuration.fileBytes)
     }
 
     /// Reuses or deletes the file of a segment. Each step is made durable before the next one, so a crash leaves no
@@ -329,12 +330,12 @@ package final class WAL {
         let path = directory + "/" + segment.name
         if spare == nil {
             let old = try disk.open(path, .readWrite)
-            if try disk.size(old) == UInt64(configuration.segmentBytes) {
+            if try disk.size(old) == UInt64(configuration.fileBytes) {
                 let temporary = directory + "/" + WALFormat.spareName
                 try disk.rename(path, to: temporary)
                 let file = DiskFile(descriptor: old.descriptor, path: temporary)
                 spare = Spare(
-                    writer: try WALSegmentWriter(file, size: UInt64(configuration.segmentBytes), disk: disk),
+                    writer: try WALSegmentWriter(file, size: UInt64(configuration.fileBytes), disk: disk),
                     unwritten: 0..<0)
                 statistics.segmentsRecycled &+= 1
                 try disk.synchronizeDirectory(directory)

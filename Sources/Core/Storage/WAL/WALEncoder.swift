@@ -7,6 +7,7 @@ final class WALEncoder {
     struct Cut {
         let bufferOffset: Int
         let header: WALSegmentHeader
+        let fileBytes: Int
     }
 
     /// Encoded bytes that are not written yet.
@@ -66,7 +67,7 @@ final class WALEncoder {
     /// record. `state` is the state before the record.
     func makeRoom(_ bytes: Int, _ state: WALState) {
         if position + UInt64(bytes + WALFormat.endRecordBytes) > capacity {
-            cut(state)
+            cut(state, for: bytes)
         }
         let needed = count + bytes + WALFormat.endRecordBytes
         if needed > buffer.count {
@@ -83,7 +84,7 @@ final class WALEncoder {
     }
 
     /// Ends the current segment and starts the next one.
-    private func cut(_ state: WALState) {
+    private func cut(_ state: WALState, for recordBytes: Int) {
         // Every `makeRoom` leaves room for the end record, and an empty buffer has room as well.
         append(.end, state.lastIndex)
         sequence += 1
@@ -91,11 +92,13 @@ final class WALEncoder {
             sequence: sequence, firstIndex: state.lastIndex + 1, metadata: metadata,
             hardState: state.hardState, snapshot: state.snapshot, previousTerm: state.lastTerm,
             previous: previous)
-        cuts.append(Cut(bufferOffset: count, header: header))
+        let neededBytes = WALFormat.segmentHeaderBytes + recordBytes + WALFormat.endRecordBytes
+        let fileBytes = (neededBytes + configuration.fileBytes - 1) / configuration.fileBytes * configuration.fileBytes
+        cuts.append(Cut(bufferOffset: count, header: header, fileBytes: fileBytes))
         tag = header.encoded().tag
         previous = tag
         position = UInt64(WALFormat.segmentHeaderBytes)
-        capacity = UInt64(configuration.segmentBytes)
+        capacity = UInt64(fileBytes)
         durable = UInt32(WALFormat.segmentHeaderBytes)
     }
 

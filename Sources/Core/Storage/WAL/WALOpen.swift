@@ -67,7 +67,7 @@ extension WAL {
             try disk.createDirectory(directory)
             try removeTemporaries(disk: disk, directory: directory)
             let spare = try makeSpare(
-                disk: disk, directory: directory, bytes: configuration.segmentBytes)
+                disk: disk, directory: directory, bytes: configuration.fileBytes)
             try name(spare, header, disk: disk, directory: directory)
             try disk.synchronizeDirectory(parentDirectory(of: directory))
             return spare
@@ -77,8 +77,8 @@ extension WAL {
             disk: disk, directory: directory, configuration: configuration, metadata: metadata,
             state: state,
             segments: [Segment(sequence: sequence, firstIndex: header.firstIndex, name: header.name)],
-            tail: Tail(writer: writer, tag: tag, capacity: UInt64(configuration.segmentBytes), previous: tag),
-            unwritten: UInt64(WALFormat.segmentHeaderBytes)..<UInt64(configuration.segmentBytes))
+            tail: Tail(writer: writer, tag: tag, capacity: UInt64(configuration.fileBytes), previous: tag),
+            unwritten: UInt64(WALFormat.segmentHeaderBytes)..<UInt64(configuration.fileBytes))
     }
 
     /// Opens a log, replays its entries and makes it ready for appending.

@@ -3,6 +3,8 @@
 import MoonraftDisk
 
 extension WAL {
+    package static func isSpare(_ name: String) -> Bool { name == WALFormat.spareName }
+
     /// Creates the file of a future segment with its temporary name.
     static func makeSpare(disk: any Disk, directory: String, bytes: Int) throws(DiskError) -> WALSegmentWriter {
         let file = try disk.open(directory + "/" + WALFormat.spareName, .createNew)

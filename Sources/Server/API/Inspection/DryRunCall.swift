@@ -88,6 +88,7 @@ final class DryRunCall {
         let cost = context.cost(of: entry, added: evaluation?.draft?.writes)
         if let rejection = context.rejection(of: entry, costing: cost) { return finish(rejection) }
         let space = context.quota.verdict(on: cost, of: request.indexUser)
+        if space == .diskFull { return finish(.diskFull) }
         if space == .full || space == .exceedsShare { return finish(.noSpace) }
         let node = context.node
         request.ask(windowBytes: ProposalWindow.bytes(of: entry, costing: cost), { node.dryRun(entry, $0) }) {

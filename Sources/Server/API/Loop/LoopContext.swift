@@ -108,6 +108,8 @@ final class LoopContext {
     func waitForSpace(
         for cost: RequestCost, of user: String?, _ call: ServerCall, then body: @escaping (RPCStatus?) -> Void
     ) {
+        // A member that waits for its disk may never reach the read index.
+        if quota.isDiskFull { return body(.diskFull) }
         whenReadIndexIsApplied { [quota] error in
             if let error { return body(RPCStatus(error)) }
             quota.wait(for: cost, of: user, call, then: body)

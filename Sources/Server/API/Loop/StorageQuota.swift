@@ -22,6 +22,8 @@ final class StorageQuota {
         /// The rest of the key index is kept for others (``IndexShares``), or tombstones fill it.
         case exceedsShare
         case full
+        /// This member cannot store the write. Usually only the leader decides that, because a quorum with room is enough.
+        case diskFull
     }
 
     private struct Waiter {
@@ -38,6 +40,7 @@ final class StorageQuota {
     private let node: Node
     private let status: NodeStatus
     private let store: MVCCStore
+    private let volume: DataVolume
     private let loop: ServerLoop
     private let progress: LogProgress
     private let databaseQuotaBytes: Int64?
@@ -57,6 +60,7 @@ final class StorageQuota {
         self.node = node
         status = node.status
         store = node.store
+        volume = node.volume
         self.loop = loop
         self.progress = progress
         self.indexShares = indexShares
@@ -76,6 +80,7 @@ final class StorageQuota {
     func verdict(on cost: RequestCost, of user: String?) -> Verdict {
         if cost.quotaBytes == 0 { return .fits }
         if status.hasNoSpaceAlarm { return .full }
+        if isDiskFull { return .diskFull }
         let usedBytes = status.backendBytesInUse.load(ordering: .relaxed)
         let pendingBytes = status.pendingBytes.load(ordering: .relaxed)
         let freeBytes = (databaseQuotaBytes ?? .max) &- Int64(clamping: usedBytes) &- Int64(clamping: pendingBytes)
@@ -89,6 +94,12 @@ final class StorageQuota {
             if !isAllowed { return .exceedsShare }
         }
         return cost.quotaBytes &+ reservedBytes > freeBytes ? .contended : .fits
+    }
+
+    /// See ``Verdict/diskFull``.
+    var isDiskFull: Bool {
+        volume.roomBytes.load(ordering: .relaxed) == 0
+            && (volume.isExhausted.load(ordering: .relaxed) || status.isSoleVoter.load(ordering: .relaxed))
     }
 
     private func indexUse(for growth: IndexGrowth) -> Int {
@@ -137,6 +148,7 @@ final class StorageQuota {
         let isCompacting = status.isCompacting.load(ordering: .acquiring)
         switch verdict(on: waiter.cost, of: waiter.user) {
         case .fits: waiter.resume(nil)
+        case .diskFull: waiter.resume(.diskFull)
         // Each earlier write gets a result or times out.
         case .contended: keep(waiter)
         case .full where status.hasNoSpaceAlarm: waiter.resume(.noSpace)

@@ -87,6 +87,10 @@ extension RPCStatus {
         case .peerURLExists: self.init(ApplyError.peerURLExists)
         case .notLearner: self.init(ApplyError.notLearner)
         case .notCapable: self.init(.failedPrecondition, "etcdserver: not capable")
+        // It begins with etcd's message for a full database, which programs look for.
+        case .diskFull:
+            self.init(
+                .resourceExhausted, "etcdserver: mvcc: database space exceeded: the disk is full", reason: .noSpace)
         case .tooManyLearners:
             self.init(
                 .failedPrecondition, "etcdserver: too many learner members in cluster")
@@ -156,6 +160,7 @@ extension RPCStatus {
     var afterApply: RPCStatus { RPCStatus(code, message, reason: .interrupted) }
 
     static let noSpace = RPCStatus(ApplyError.noSpace)
+    static let diskFull = RPCStatus(.diskFull as NodeError)
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }

@@ -110,6 +110,11 @@ final class MetricsCollector: Sendable {
         out.single(
             "moonraft_settings_hash", .gauge, "A hash of the settings that should be the same on all members.",
             Double(settingsHash))
+        let room = node.volume.roomBytes.load(ordering: .relaxed)
+        out.single(
+            "moonraft_disk_room_bytes", .gauge,
+            "Disk space for writes that add data, up to 4 GiB; 0 if the disk is full.",
+            Double(room))
         guard let disk = results.disk else { return }
         out.single(
             "moonraft_disk_free_bytes", .gauge, "Free bytes on the disk of the data directory.", Double(disk.free))

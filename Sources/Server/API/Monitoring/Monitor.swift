@@ -2,6 +2,7 @@ import MoonraftAPIOptions
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDiagnosis
+import MoonraftDisk
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftBolt
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftStorage

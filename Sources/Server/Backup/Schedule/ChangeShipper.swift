@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica

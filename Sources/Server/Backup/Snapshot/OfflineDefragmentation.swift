@@ -19,7 +19,7 @@ package enum OfflineDefragmentation {
         defer { try? directory.close() }
         let backend = try Backend(path: directory.database, configuration: options.backend)
         let before = try backend.sizes()
-        try DiskSpace.check(directory.database, for: before.inUseBytes)
+        try DiskSpace.check(directory.database, for: before.inUseBytes, leaving: 0)
         let rebuild = try BackendRebuild(
             of: backend, mayBeginCompression: backend.committedMeta()?.allowsCompression == true)
         do {

@@ -69,11 +69,24 @@ extension Topic {
             title: "The disk is filling up",
             checks: [
                 Check(
+                    name: "disk-full", severity: .critical,
+                    advice:
+                        "Free space or enlarge the volume; or delete keys and compact. Writes then resume by themselves.",
+                    command: "moonctl usage",
+                    detector: .member { member in
+                        let text = "The disk is full. Writes that add data are rejected unless a majority has room."
+                        return when(member.metrics.now.value("moonraft_disk_room_bytes") == 0, Symptom(text))
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDiskFull", .critical, for: "1m", "moonraft_disk_room_bytes == 0",
+                            summary: "The disk of {{ $labels.instance }} has no room for writes that add data.")
+                    ]),
+                Check(
                     name: "disk-filling", severity: .warning,
                     advice:
                         """
-                        A member stops when its disk is full. Free space or enlarge the volume. Audit files, \
-                        backups and old databases may be on it.
+                        Free space or enlarge the volume. Audit files, backups and old databases may be on it.
                         """,
                     command: "moonctl usage",
                     detector: .member { member in
@@ -93,7 +106,7 @@ extension Topic {
                             "MoonraftDiskFilling", .warning, for: "10m",
                             #"moonraft_check_failing{check="disk-filling"} == 1"#,
                             summary: "The disk of {{ $labels.instance }} is nearly full, or will be soon.")
-                    ])
+                    ]),
             ]),
         Topic(
             title: "The database is full",

@@ -220,6 +220,11 @@ package struct LogEventLine: Sendable {
             add("took", time: took)
             add("expected-duration", time: limit)
             add("advice", "writes wait for this disk: look for other programs that use it")
+        case .diskFull:
+            self.init(.error, "the disk is full")
+            add("reason", "writes that add data are rejected unless a majority of the members has room")
+            add("advice", "free space or enlarge the volume; or delete keys and compact")
+        case .diskHasRoom: self.init(.info, "the disk has room again")
         case .slowCommit(let took, let limit):
             self.init(.warning, "slow disk")
             add("operation", "backend_commit")

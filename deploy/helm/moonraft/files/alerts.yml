@@ -161,6 +161,14 @@ groups:
           summary: "1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration $value }} or more."
           runbook_url: docs/operating/runbook.md#the-disk-is-slow
 
+      - alert: MoonraftDiskFull
+        expr: moonraft_disk_room_bytes == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has no room for writes that add data."
+          runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
+
       - alert: MoonraftDiskFilling
         expr: moonraft_check_failing{check="disk-filling"} == 1
         for: 10m

@@ -1,9 +1,9 @@
 import Glibc
 
-/// Checks that a copy of the database leaves enough free disk space.
+/// Measures a file system, and checks that a copy fits.
 package enum DiskSpace {
-    /// Bytes that must stay free after a copy, because a full disk stops the node.
-    static let reserveBytes: UInt64 = 128 << 20
+    /// A copy leaves this much free, or an eighth of a small disk, so that the member need not reject writes because of it.
+    private static let maxMarginBytes: UInt64 = 128 << 20
 
     package struct Missing: Error, CustomStringConvertible {
         package let directory: String
@@ -15,10 +15,10 @@ package enum DiskSpace {
         }
     }
 
-    /// - Throws: `Missing` when writing `bytes` would leave less than the reserve.
-    package static func check(_ directory: String, for bytes: UInt64) throws(Missing) {
-        let free = freeBytes(directory)
-        let needed = bytes + reserveBytes
+    /// - Parameter margin: the bytes that must stay free; nil for enough to keep accepting writes.
+    package static func check(_ directory: String, for bytes: UInt64, leaving margin: UInt64? = nil) throws(Missing) {
+        guard let (free, size) = usage(directory) else { return }
+        let needed = bytes + (margin ?? min(maxMarginBytes, size / 8))
         if free < needed { throw Missing(directory: directory, free: free, needed: needed) }
     }
 
@@ -30,6 +30,9 @@ package enum DiskSpace {
         var statistics = statvfs()
         guard statvfs(directory, &statistics) == 0 else { return nil }
         let (size, overflow) = UInt64(statistics.f_blocks).multipliedReportingOverflow(by: UInt64(statistics.f_frsize))
-        return overflow || size == 0 ? nil : (UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize), size)
+        if overflow || size == 0 { return nil }
+        // Some file systems have no fixed number of inodes, and report 0 for both.
+        let lacksInodes = statistics.f_files > 0 && statistics.f_favail == 0
+        return (lacksInodes ? 0 : UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize), size)
     }
 }

@@ -1,0 +1,137 @@
+"""A full disk rejects the writes that need room. It stops nothing else, and no longer than it is full.
+
+Method: each member has a tmpfs in a mount namespace of its own. A neighbour takes all free bytes at once.
+"""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import NOT_APPLICABLE, Server, failure, refused
+from mistakes import Site, alarms, read, says, until, write
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+FULL = "etcdserver: mvcc: database space exceeded: the disk is full"
+MIB = 1 << 20
+
+
+class Volume:
+    """A small disk for the data directory of a member. It outlives the member's processes."""
+
+    def __init__(self, member, megabytes):
+        member.data.mkdir(exist_ok=True)
+        mount = 'mount -t tmpfs -o size=%dm,mode=700 none "$0" && echo mounted && exec cat' % megabytes
+        self.holder = subprocess.Popen(["unshare", "--mount", "sh", "-c", mount, member.data],
+                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        if not self.holder.stdout.readline():
+            self.close()
+            pytest.skip(NOT_APPLICABLE + "a small file system needs the permission to mount")
+        self.path = Path("/proc/%d/root%s" % (self.holder.pid, member.data))
+        usual = member.command
+        member.command = lambda: ["nsenter", "--mount", "--wd=.", "--target", str(self.holder.pid), *usual()]
+
+    def fill(self):
+        with open(self.path / "neighbour", "ab", buffering=0) as file, pytest.raises(OSError, match="No space"):
+            while True:
+                file.write(bytes(MIB))
+
+    def free(self):
+        (self.path / "neighbour").unlink()
+
+    def close(self):
+        self.holder.communicate()
+
+
+@pytest.fixture
+def mount():
+    volumes = []
+
+    def add(member, megabytes):
+        volumes.append(Volume(member, megabytes))
+        return volumes[-1]
+
+    yield add
+    for volume in volumes:
+        volume.close()
+
+
+def put_until_full(client):
+    """Returns the keys that were acknowledged."""
+    keys = []
+    with refused("RESOURCE_EXHAUSTED", FULL):
+        for number in range(1000):
+            client.put(b"d/%03d" % number, os.urandom(MIB // 2))
+            keys.append(b"d/%03d" % number)
+    return keys
+
+
+def stored_keys(client):
+    return [kv.key for kv in client.prefix(b"d/", keys_only=True).kvs]
+
+
+def test_a_database_that_fills_its_disk_loses_nothing_and_takes_writes_after_a_compaction(tmp_path, mount):
+    member = Server(tmp_path)
+    mount(member, 24)
+    with member.start().client() as client:
+        keys = put_until_full(client)
+        assert len(keys) > 24, "more than half of the disk holds data"
+        assert "a copy needs" in str(failure(client.call, "Maintenance.Defragment"))
+    member.kill()
+    with member.start().client() as client:
+        assert stored_keys(client) == keys
+        client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+        until(lambda: client.put(b"again", os.urandom(MIB // 2)))
+        client.call("Maintenance.Defragment")
+    assert alarms(member) == set()
+    member.stop()
+
+
+@pytest.mark.parametrize("has_reserve", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_a_member_serves_and_starts_on_a_disk_that_a_neighbour_has_filled(tmp_path, mount, has_reserve):
+    member = Server(tmp_path)
+    volume = mount(member, 24)
+    with member.start().client() as client:
+        lease = client.grant(600).ID
+        client.put(b"old", b"value")
+        if not has_reserve:
+            (volume.path / "member/ballast").unlink()
+        volume.fill()
+        keys = put_until_full(client)
+    says(member, "the disk is full")
+    member.terminate()
+    assert member.process.returncode == 0
+    volume.fill()
+    with member.start().client() as client, client.watch() as stream:
+        assert stored_keys(client) == keys and client.keep_alive(lease)[0].TTL == 600
+        stream.open(b"old")
+        client.compact(client.delete(b"old").header.revision)
+        assert stream.events(1)
+        volume.free()
+        until(lambda: client.put(b"again"))
+    member.stop()
+
+
+@pytest.mark.long
+def test_a_majority_with_room_goes_on_and_the_full_leader_comes_back(tmp_path, mount):
+    site = Site(tmp_path)
+    volumes = {member.name: mount(member, 100) for member in site[:3]}
+    site.form(3)
+    full, other, _ = site.roles()
+    volumes[full.name].fill()
+    until(lambda: not full.leads())
+    write(other, b"large/", 20, MIB)
+    written = write(other, b"small/")
+    volumes[full.name].free()
+    assert read(full, b"small/") == written
+
+    for volume in volumes.values():
+        volume.fill()
+    with other.client() as client:
+        put_until_full(client)
+        client.delete(b"large/", b"large0")
+        for volume in volumes.values():
+            volume.free()
+        until(lambda: client.put(b"again"))
+    assert all(read(member, b"small/") == written for member in site[:3])
