@@ -1,10 +1,5 @@
 /// How the clocks and disks of one run differ between its machines.
 struct Hardware {
-    /// The machines on which every sync takes longer than an election timeout.
-    enum SlowDisks {
-        case none, some, all
-    }
-
     private let seed: UInt64
     let slowDisks: SlowDisks
     /// Nil if the disks have no end.

@@ -56,7 +56,7 @@ struct SimulatedVolumes {
         let available = volumes[member.id].map { $0.size - $0.neighbourBytes } ?? DiskRoom.maxBytes
         var usage = DiskBudget.Usage(
             freeBytes: available - databaseBytes - Int64(member.disk.usedBytes),
-            logFiles: (try? member.disk.list(Simulation.walDirectory)) ?? [])
+            logFiles: member.process.flatMap { try? member.disk.list($0.wal.directory) } ?? [])
         usage.databaseBytes = databaseBytes
         return usage
     }

@@ -19,7 +19,7 @@ enum LastingFault: CaseIterable {
 
     /// Whether Raft can keep a leader beside a member with this fault. Without pre-vote, a member that loses contact deposes
     /// every leader (thesis 9.6). And a member that comes and goes wins every race against much slower disks.
-    func isTolerated(preVote: Bool, slowDisks: Hardware.SlowDisks) -> Bool {
+    func isTolerated(preVote: Bool, slowDisks: SlowDisks) -> Bool {
         switch self {
         case .sendsOnly, .partlyConnected: preVote
         case .flapping, .crashLoop: preVote && slowDisks != .some
