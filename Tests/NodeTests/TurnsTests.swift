@@ -50,8 +50,6 @@ private final class CountingSink: ResponseSink {
 /// Stands for the only event loop. The test's thread runs its turns.
 private final class TestLoop: TurnLoop {
     let wakes = Atomic<Int>(0)
-    let isCurrent: Bool
-    init(isCurrent: Bool = false) { self.isCurrent = isCurrent }
     func wakeForTurn() { wakes.add(1, ordering: .releasing) }
 }
 
@@ -138,22 +136,16 @@ private func put(_ key: String) -> [UInt8] {
     }
 }
 
-@Test func onlyThePeerLoopOfAFollowerLetsOtherWorkWaitForTheDisk() {
-    let onPeerLoop = TurnLoops(clients: TestLoop(), peers: TestLoop(isCurrent: true))
-    let onClientLoop = TurnLoops(clients: TestLoop(isCurrent: true), peers: TestLoop())
-    #expect(onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasPeers: true, hasOtherWork: true))
-    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: true, hasOtherWork: true))
-    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasPeers: true, hasOtherWork: true))
-    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: true, hasOtherWork: false))
-    #expect(onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasPeers: false, hasOtherWork: false))
+/// The first slow sync blocked the peer loop, and with it heartbeats and renewals.
+@Test func onlyALoneRequestOfASingleMemberWaitsForTheDisk() {
+    #expect(TurnLoops.mayWaitForDisk(isLogIdleAndQuick: true, hasPeers: false, hasOtherWork: false))
+    #expect(!TurnLoops.mayWaitForDisk(isLogIdleAndQuick: true, hasPeers: false, hasOtherWork: true))
+    #expect(!TurnLoops.mayWaitForDisk(isLogIdleAndQuick: true, hasPeers: true, hasOtherWork: false))
 }
 
 /// The batch could overtake those at the log's thread, or a stalled disk could stop ticks and reads.
-@Test(arguments: [false, true]) func noTurnWaitsForABusyOrSlowLog(hasOtherWork: Bool) {
-    let onPeerLoop = TurnLoops(peers: TestLoop(isCurrent: true))
-    #expect(
-        !onPeerLoop.mayWaitForDisk(
-            isLogIdleAndQuick: false, role: .follower, hasPeers: true, hasOtherWork: hasOtherWork))
+@Test func noTurnWaitsForABusyOrSlowLog() {
+    #expect(!TurnLoops.mayWaitForDisk(isLogIdleAndQuick: false, hasPeers: false, hasOtherWork: false))
 }
 
 /// The loop must wake up to send the responses, so it also applies the entries.

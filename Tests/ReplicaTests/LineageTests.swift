@@ -234,12 +234,30 @@ import Testing
         replica.handle(
             .received(.raft(Message(from: 1, to: 2, term: replica.term, body: .append(append)))), now: cluster.now)
         let batch = try #require(replica.takeEffects(now: cluster.now).persist)
-        #expect(try cluster.ticks { replica.serving == .stalled } == 71)
+        #expect(try cluster.ticks { replica.serving == .stalled } == 141)
         try cluster.pass(ticks: 8, for: [1, 3])
         try cluster.pass(ticks: 1)
         #expect(replica.serving == .stalled, "a pause of the process does not make its disk look healthy")
         replica.handle(.persisted(sequence: batch.sequence), now: cluster.now)
         #expect(replica.serving == .yes)
+    }
+
+    @Test func aMemberThatCannotApplyACommittedEntryStopsServingAfterOneRequestTimeout() throws {
+        let cluster = try Cluster.led()
+        cluster.stallDisks(of: [2])
+        #expect(try cluster.put("a", by: 1).wasApplied)
+        #expect(try cluster.ticks { try cluster.replica(2).serving == .stalled } == 71)
+    }
+
+    @Test func ifAllDisksHangNoMemberSendsItsClientsAway() throws {
+        let cluster = try Cluster.led()
+        cluster.stallDisks(of: cluster.ids)
+        try cluster.put("a", by: 1)
+        for _ in 0..<300 {
+            try cluster.pass(ticks: 1)
+            try #require(try cluster.ids.allSatisfy { try cluster.replica($0).serving == .yes })
+        }
+        #expect(try cluster.ids.allSatisfy { try cluster.replica($0).leader == nil }, "so health checks fail")
     }
 
     @Test func aLeaderWhoseBackendHangsHandsOverWhenItCanTakeNoMoreWrites() throws {

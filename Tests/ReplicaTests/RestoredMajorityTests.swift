@@ -26,7 +26,7 @@ import Testing
             try cluster.receiveHello(from: peer)
             try cluster.receiveHello(from: peer)
         }
-        #expect(try cluster.ticksOfWait() == (begins ? 100 : nil))
+        #expect(try cluster.ticksOfWait() == (begins ? 10 : nil))
     }
 
     @Test func anEmptyMemberOrAnotherBackupDoesNotCount() throws {
@@ -40,22 +40,20 @@ import Testing
     @Test func aPeerThatBeginsFirstDoesNotProlongTheWait() throws {
         let cluster = try restored()
         try cluster.receiveHello(from: 2)
-        try cluster.pass(ticks: 99)
+        try cluster.pass(ticks: 9)
         try cluster.receiveHello(from: 2) { $0.peerInfo.isWaiting = false }
         #expect(try cluster.ticksOfWait() == 1)
     }
 
-    @Test func aRestoredMajorityWaitsWhileAMemberOfTheOldClusterRuns() throws {
+    @Test func anotherClusterAtTheMissingAddressDoesNotStopARestoredMajority() throws {
         let cluster = try restored()
         try cluster.receiveHello(from: 2)
-        for _ in 0..<3 {
-            try cluster.pass(ticks: 99)
-            try cluster.receiveHello(from: 3) {
-                $0.isOfOtherCluster = true
-                $0.peerInfo.isWaiting = false
-            }
+        try cluster.pass(ticks: 9)
+        try cluster.receiveHello(from: 3) {
+            $0.isOfOtherCluster = true
+            $0.peerInfo.isWaiting = false
         }
-        #expect(try cluster.ticksOfWait() == 100)
+        #expect(try cluster.ticksOfWait() == 1)
     }
 }
 

@@ -22,7 +22,7 @@ extension Replica {
         if participation.isEvicted { return .evicted }
         if isRepairing { return .repairing }
         if !participation.mayServe || machine.hasConceded { return .otherHistory }
-        if isStalled { return .stalled }
+        if isStalled, isLeftBehind { return .stalled }
         if machine.lineage.needsRevisionBump { return .awaitingRevision }
         if configuration.awaitsMigration, machine.isUnused || machine.store.isSealed { return .awaitingMigration }
         if machine.store.isSealed { return .importing }
@@ -39,6 +39,13 @@ extension Replica {
         let backlogSince = backend.blockingSince(lastIndex: raft.lastIndex)
         guard let since = backlogSince ?? ticker.diskSilentSince, !isSoleVoter else { return false }
         return ticker.lastTick > since + configuration.requestTimeout
+    }
+
+    /// Whether the cluster works without this stalled member. If all disks hang, its data is as new as any.
+    private var isLeftBehind: Bool {
+        guard let since = ticker.diskSilentSince, raft.commitIndex == raft.appliedIndex else { return true }
+        // Stalled members do not respond to heartbeats, so a leader that lasts has a quorum of working disks.
+        return raft.leader != nil && ticker.lastTick > since + configuration.requestTimeout * 2
     }
 
     var view: MemberView {

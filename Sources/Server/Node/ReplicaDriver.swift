@@ -246,8 +246,8 @@ final class ReplicaDriver {
     }
 
     private var mayWaitForDisk: Bool {
-        parts.loops.mayWaitForDisk(
-            isLogIdleAndQuick: parts.log.isIdleAndQuick, role: replica.role, hasPeers: hasPeers,
+        TurnLoops.mayWaitForDisk(
+            isLogIdleAndQuick: parts.log.isIdleAndQuick, hasPeers: hasPeers,
             hasOtherWork: replica.pendingRequests > 1 || !parts.mailbox.isEmpty)
     }
 

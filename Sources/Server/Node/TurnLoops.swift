@@ -1,9 +1,5 @@
-import MoonraftRaftCore
-
 /// An event loop that can run turns. Any thread.
 package protocol TurnLoop: AnyObject, Sendable {
-    /// Whether the caller runs on this loop.
-    var isCurrent: Bool { get }
     /// Makes the loop call `Node.runTurns`.
     func wakeForTurn()
 }
@@ -24,11 +20,8 @@ package struct TurnLoops: Sendable {
     /// Whether the calling thread may write the log itself, which saves two wake-ups. It can do nothing else meanwhile.
     ///
     /// - Parameter hasOtherWork: whether other requests or inputs are waiting.
-    func mayWaitForDisk(isLogIdleAndQuick: Bool, role: Role, hasPeers: Bool, hasOtherWork: Bool) -> Bool {
-        guard isLogIdleAndQuick else { return false }
-        guard hasPeers else { return !hasOtherWork }
-        // If the disk hangs, a loop with clients must still send them to other members. The peer loop has none, and the
-        // leader waits for a follower's sync before it sends more. A leader must keep its heartbeats going.
-        return peers?.isCurrent == true && (role == .follower || !hasOtherWork)
+    static func mayWaitForDisk(isLogIdleAndQuick: Bool, hasPeers: Bool, hasOtherWork: Bool) -> Bool {
+        // Any sync can be the first slow one. In a cluster, heartbeats, reads and renewals must go on meanwhile.
+        isLogIdleAndQuick && !hasPeers && !hasOtherWork
     }
 }

@@ -147,7 +147,7 @@ def all_disks_slow(trial):
         pass
 
 
-@scenario(elects=True, known_issue=dict.fromkeys((PUT, GET, RENEWAL, WATCH), 40))
+@scenario(elects=True)
 def all_disks_slow_suddenly(trial):
     with slow_syncs(trial.start(slow_disks=True), SLOW), trial.probing(20, deadline=7):
         pass
@@ -187,7 +187,7 @@ def all_disks_hang_briefly(trial):
     slow_down(trial, start_on_network_disks(trial), HUNG, until=7)
 
 
-@scenario(known_issue={RENEWAL: 80})
+@scenario()
 def followers_disk_hangs_suddenly(trial):
     slow_down(trial, trial.start(slow_disks=True)[-1:], HUNG, until=6)
 
@@ -197,6 +197,6 @@ def followers_disk_hangs(trial):
     slow_down(trial, start_on_network_disks(trial)[-1:], HUNG, until=16)
 
 
-@scenario(elects=True, known_issue={SERIALIZABLE: 50, RENEWAL: 50, PUT: 15, WATCH: 15})
+@scenario(elects=True, exception={RENEWAL: 50})
 def all_disks_hang(trial):
     slow_down(trial, start_on_network_disks(trial), HUNG, until=16)

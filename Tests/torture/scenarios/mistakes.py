@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 from harness import IS_ETCD, SERVER_BINARY, run
-from probes import GET, KINDS, PUT, SERIALIZABLE, WATCH
+from probes import GET, PUT, SERIALIZABLE, WATCH
 from scenarios import scenario
 from trial import PATIENCE, wait_until_serving
 
@@ -102,7 +102,7 @@ def all_restored(trial):
     start_restored(trial, 3, seconds=18)
 
 
-@scenario(elects=True, exception=dict.fromkeys(KINDS, 25))
+@scenario(elects=True)
 def two_of_three_restored(trial):
     start_restored(trial, 2, seconds=20)
 

@@ -4,8 +4,8 @@
 // majority of empty members would otherwise begin an empty cluster. A member that was added as a voter waits too.
 // A member that was added as a learner need not wait, because commits do not depend on its acknowledgements.
 //
-// A majority that was restored from one backup has the data that the operator wants. It waits only long enough to notice
-// a member of the old cluster that still runs.
+// A majority that was restored from one backup has the data that the operator wants. It waits for one election
+// timeout, to notice a member of the same cluster that still runs.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -54,11 +54,8 @@ struct BootstrapWait {
     /// The list of initial members has probably grown, and the stranger has the data.
     ///
     /// - Returns: whether this is news.
-    mutating func metInOtherCluster(_ peer: MemberID, now: Instant) -> Bool {
-        guard awaited.contains(peer) else { return false }
-        // The stranger responds to each attempt to connect, so a restored majority waits until it has stopped.
-        if isRestoredMajority, !hasMetCluster { since = now }
-        guard stranger == nil else { return false }
+    mutating func metInOtherCluster(_ peer: MemberID) -> Bool {
+        guard awaited.contains(peer), !isRestoredMajority, stranger == nil else { return false }
         stranger = peer
         return true
     }
@@ -75,8 +72,9 @@ struct BootstrapWait {
 
     /// Zero for no limit.
     private var limit: Duration {
+        if isRestoredMajority { return configuration.electionTimeout }
         let configured = configuration.bootstrapWait
         if configured > .zero { return hasMetCluster || stranger == nil ? configured : .zero }
-        return hasMetCluster || isRestoredMajority ? configuration.joinWait : .zero
+        return hasMetCluster ? configuration.joinWait : .zero
     }
 }

@@ -127,7 +127,7 @@ struct Participation {
             }
         }
         if hello.isOfOtherCluster {
-            if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer, now: now) == true {
+            if !hello.peerInfo.isWaiting, wait?.metInOtherCluster(hello.peer) == true {
                 decision.warnings.append(
                     """
                     \(view.describe(hello.peer)) already belongs to another cluster, so this member does not begin a new one. \

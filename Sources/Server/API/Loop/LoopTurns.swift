@@ -11,7 +11,7 @@ import NIOCore
 /// In a long round, the replica's own thread takes the first requests earlier. Otherwise all clients would move in one
 /// convoy, and the loop would have nothing to do while the log is synced.
 package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
-    // Unchecked: `loop` is the owner of the variables. Other threads call only `isCurrent` and `wakeForTurn`.
+    // Unchecked: `loop` is the owner of the variables. Other threads call only `wakeForTurn`.
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false
@@ -24,8 +24,6 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
         self.loop = loop
         self.node = node
     }
-
-    package var isCurrent: Bool { loop.inEventLoop }
 
     package func wakeForTurn() { loop.execute { [node] in node.runTurns() } }
 
