@@ -240,7 +240,8 @@ import Testing
         }
     }
 
-    @Test func noSnapshotReplacesACopyThatIsInDispute() throws {
+    /// Members 1 and 2 differ, and member 3 has missed more than the log holds.
+    private func disputeWithALaggingMember() throws -> Cluster {
         let cluster = try cluster { options in
             options.raft.maxRetainedEntries = 20
             options.raft.maxCatchUpEntries = 20
@@ -253,6 +254,23 @@ import Testing
         try cluster.start(3)
         try cluster.pass(ticks: 30)
         #expect(try cluster.replica(3).lastIndex < cluster.replica(1).raft.log.firstIndex)
+        return cluster
+    }
+
+    @Test func noRemovalMakesTheQuorumWaitForAWithheldSnapshot() throws {
+        let cluster = try disputeWithALaggingMember()
+        #expect(try cluster.replica(1).isReachable(3))
+        // The leader tries the snapshot again from time to time.
+        for _ in 0..<30 {
+            try cluster.change(.remove(2))
+            try cluster.pass(ticks: 1)
+        }
+        try cluster.change(.remove(3))
+        #expect(try cluster.replica(1).raft.confState.voters == [1, 2])
+    }
+
+    @Test func noSnapshotReplacesACopyThatIsInDispute() throws {
+        let cluster = try disputeWithALaggingMember()
         #expect(cluster.snapshots.isEmpty)
 
         try cluster.propose(Command.alarm(.deactivate, member: 3, type: .corrupt, origin: .client), by: 1)

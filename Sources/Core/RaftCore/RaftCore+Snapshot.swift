@@ -20,6 +20,9 @@ extension RaftCore {
     /// Whether this member leads and some member needs a snapshot.
     package var isSendingSnapshots: Bool { role == .leader && progress.contains(where: \.needsSnapshot) }
 
+    /// Whether this leader cannot bring `member` up to date from its log.
+    package func needsSnapshot(_ member: MemberID) -> Bool { progress.contains { $0.id == member && $0.needsSnapshot } }
+
     /// The voters that need a snapshot, if the other voters that respond are no quorum.
     ///
     /// - Parameter isWorking: false for a member that the host knows to be of no help.

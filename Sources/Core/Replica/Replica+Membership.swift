@@ -97,7 +97,10 @@ extension Replica {
         if hasTooManyLearners(list.changes) { return .tooManyLearners }
         guard configuration.strictReconfiguration else { return nil }
         let voters = machine.members.filter { !$0.isLearner }.map {
-            QuorumGuard.Voter(id: $0.id, hasStarted: !$0.name.isEmpty, isReachable: isReachable($0.id))
+            // A quorum that needs a withheld snapshot could not even commit the end of the alarm.
+            let isStuck = machine.isDisputed($0.id) && raft.needsSnapshot($0.id)
+            return QuorumGuard.Voter(
+                id: $0.id, hasStarted: !$0.name.isEmpty, isReachable: isReachable($0.id) && !isStuck)
         }
         return list.changes.compactMap(QuorumGuard(voters: voters).rejection(of:)).first
     }
