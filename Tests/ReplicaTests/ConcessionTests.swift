@@ -97,6 +97,18 @@ private struct Fork {
         #expect(try fork.forced.put("a", by: 3).wasApplied)
     }
 
+    @Test(arguments: [false, true])
+    func aLoserThatIsForcedAgainWinsOnlyWithNewWrites(hasNewWrite: Bool) throws {
+        let fork = try Fork()
+        try fork.old.put("left", by: 1)
+        try fork.forced.put("right", by: 3)
+        try fork.meet()
+        try fork.forced.force(3, id: 9, second: 60)
+        if hasNewWrite { try fork.forced.put("new", by: 3) }
+        try fork.meet()
+        #expect(try fork.serving() == (hasNewWrite ? [3] : [1, 2]))
+    }
+
     @Test func withoutAnyWritesTheSmallerSideWaitsOnlyWhileTheOtherRuns() throws {
         let fork = try Fork()
         try fork.meet()

@@ -109,7 +109,7 @@ extension StateMachine {
         lastWrite =
             write.appliedIndex == appliedIndex
             ? ClientWrite(proto: write)
-            : ClientWrite(index: appliedIndex, term: appliedTerm, second: times.latestSecond)
+            : ClientWrite(index: appliedIndex, term: appliedTerm, second: times.newestSecond)
         // A restore by release 0.5 begins a new log, but keeps the term starts of the old one.
         if meta.termStarts.precede(index: appliedIndex, term: appliedTerm) { termStarts = meta.termStarts }
         origin = meta.origin

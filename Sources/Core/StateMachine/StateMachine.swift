@@ -124,7 +124,7 @@ package final class StateMachine {
         // A write over the quota is carried out although it fails.
         let changesKeys = store.currentRevision != revisionBefore
         if changesKeys || result.error == nil, Command.isClientWrite(data, changesKeys: changesKeys) {
-            lastWrite = ClientWrite(index: index, term: term, second: times.latestSecond)
+            lastWrite = ClientWrite(index: index, term: term, second: times.newestSecond)
         }
         guard hasReadDamage else { return result }
         hasFailedOnDamage = result.error == .dataLoss

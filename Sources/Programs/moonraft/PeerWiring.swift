@@ -192,7 +192,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func lookup() -> ClusterDescription {
         var cluster = ClusterDescription(
             clusterID: node.clusterID, members: members.withLock { $0 }, version: ProductVersion.moonraft)
-        cluster.hasLeader = node.status.hasLeader
+        // A leader that has conceded admits nobody, and must not prevent the force that ends its concession.
+        cluster.hasLeader = node.status.hasLeader && node.status.serving != .otherHistory
         return cluster
     }
 

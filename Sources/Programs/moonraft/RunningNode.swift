@@ -191,7 +191,7 @@ final class RunningNode {
     func follow(_ watch: inout ConfigurationWatch) {
         if watch.update(isMember: true) { node.setWantedMembers(watch.loaded.configuration.cluster.wantedMembers) }
         if loaded.configuration.cluster.isManaged {
-            ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
+            ForceRequest(watch.loaded, logger).follow(hasLeader: peers.lookup().hasLeader)
         }
         survey?.repeatIfNeeded(watch.loaded.configuration)
         reloader.followVolumes()

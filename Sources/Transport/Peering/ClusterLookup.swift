@@ -76,7 +76,10 @@ package final class JoinRequester {
     /// Asks all URLs at once. The future succeeds within the dial timeout, with a response for each.
     package func ask(_ urls: [String], as identity: PeerIdentity) -> EventLoopFuture<[String: Formation.Response]> {
         let responses = urls.map { url in
-            welcome(at: url, as: identity).map(Formation.Response.init).recover { .failed("\($0)") }.map { (url, $0) }
+            let peer = resolvePeer(url, with: resolver, loop: loop)
+            return lookup(peer, as: identity, configuration, timeout: configuration.connectTimeout)
+                .map { (url, Formation.Response($0, ownToken: identity.clusterToken)) }
+                .recover { (url, Formation.Response.failed("\($0)")) }
         }
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { Dictionary($0) { first, _ in first } }
     }
@@ -97,7 +100,8 @@ package final class JoinRequester {
                 hello.isOfOtherCluster = welcome.sender.clusterID != member.clusterID
                 hello.hasOtherToken = welcome.sender.clusterToken != member.clusterToken
                 // A peer that has removed this member no longer dials it. It rejects this Hello, but learns the lineage from it.
-                if !hello.isOfOtherCluster, !welcome.members.contains(where: { $0.id == member.memberID }) {
+                let isListed = welcome.members.contains { $0.id == member.memberID }
+                if !isListed, !hello.isOfOtherCluster, !hello.hasOtherToken {
                     _ = lookup(peer, as: member, purpose: .control, configuration, timeout: timeout)
                 }
                 return hello
@@ -105,19 +109,15 @@ package final class JoinRequester {
         }
         return EventLoopFuture.whenAllSucceed(responses, on: loop).map { $0.compactMap(\.self) }
     }
-
-    private func welcome(at url: String, as identity: PeerIdentity) -> EventLoopFuture<Hello> {
-        lookup(
-            resolvePeer(url, with: resolver, loop: loop), as: identity, configuration,
-            timeout: configuration.connectTimeout)
-    }
 }
 
 extension Formation.Response {
-    fileprivate init(_ welcome: Hello) {
+    fileprivate init(_ welcome: Hello, ownToken: String) {
         let sender = welcome.sender
         let wanted = welcome.sender.peerInfo.wanted
-        if !sender.asksToJoin {
+        if sender.clusterToken != ownToken {
+            self = .failed("it has another cluster.initial-token")
+        } else if !sender.asksToJoin {
             self = .member(
                 clusterID: sender.clusterID, members: welcome.members, hasLeader: welcome.hasLeader, wanted: wanted)
         } else {

@@ -4,12 +4,13 @@ Method: restore and force members with peer TLS, then follow docs/operating/afte
 """
 
 import re
+import time
 
 import pytest
 
 from accounts import password
 from harness import ROOT, SERVER_BINARY, failure, moonctl_binary, run
-from mistakes import PAGE, Operator, Site, alarms, commands, corrupt, read, says, until, write
+from mistakes import PAGE, Operator, Site, alarms, commands, corrupt, never, read, says, until, write
 from plugin_files import without_tests
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -179,6 +180,72 @@ def test_old_members_without_writes_do_not_undo_a_recovery(tmp_path, is_managed)
     if is_managed:
         site.settle(3)
     assert read(survivor, b"key/") == written and alarms(survivor) == set()
+
+
+def force_after_a_missed_write(site, *flags, meanwhile=lambda: None):
+    """Forces the first member while it is cut off, and writes to it. Returns the writes of the others."""
+    written = write(site[0], b"key/before/")
+    site[0].stop()
+    meanwhile()
+    written.update(write(site[1], b"key/missed/"))
+    time.sleep(1)  # The times of writes are whole seconds.
+    site[0].cut_off()
+    site[0].flags += flags
+    write(site[0].spawn(), b"key/alone/")
+    site[0].reconnect()
+    return written
+
+
+@pytest.mark.long
+def test_the_leader_of_a_side_that_has_conceded_does_not_prevent_a_force(tmp_path):
+    site = Site(tmp_path)
+    site.form(5)
+    winner, chosen = site[:2]
+    usual = list(winner.flags)
+    written = force_after_a_missed_write(site, "--force-new-cluster")
+    for member in site[1:5]:
+        member.serves_nobody("other_history")
+    winner.lose_volume()
+    winner.flags = usual
+
+    site.configure(5, 'force-new-cluster-on = "m2"')
+    never(lambda: "force-new-cluster is ignored" in chosen.log_text(), 3)
+    chosen.kill()
+    says(chosen.spawn(), "this member continues alone")
+    winner.spawn()
+    site.settle(5)
+    assert read(winner, b"key/") == written
+
+
+@pytest.mark.long
+def test_a_forced_copy_of_a_removed_member_with_another_token_does_not_stop_the_cluster(tmp_path):
+    site = Site(tmp_path, is_managed=False)
+    ids = site.form(3)
+    with site[1].client() as client:
+        force_after_a_missed_write(site, "--force-new-cluster", "--initial-cluster-token", "staging",
+                                   meanwhile=lambda: until(lambda: client.call("Cluster.MemberRemove", ID=ids["m1"])))
+    never(lambda: site[1].serving_state() == "other_history", 8)
+    assert alarms(site[1]) == set()
+
+
+@pytest.mark.long
+def test_a_cluster_with_another_token_on_a_lost_address_does_not_prevent_a_force(tmp_path):
+    site = Site(tmp_path)
+    site.form(3)
+    staging, lost, survivor = site[:3]
+    written = write(survivor, b"key/")
+    backup = site.back_up("backup.db")
+    for member in (staging, lost):
+        member.lose_volume()
+    survivor.kill()
+    run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", staging.name])
+    staging.flags += ["--initial-cluster-token", "staging"]
+    write(staging.spawn(), b"key/staging/")
+    says(lost.spawn(), "it has another cluster.initial-token")
+
+    site.configure(3, 'force-new-cluster-on = "m3"')
+    survivor.spawn()
+    assert read(survivor, b"key/") == read(lost, b"key/") == written and staging.is_ready()
 
 
 @pytest.mark.parametrize("size, is_managed", [(1, True), pytest.param(3, False, marks=pytest.mark.long),

@@ -172,8 +172,7 @@ extension Formation.WaitReason: CustomStringConvertible {
             "the cluster has no leader, so it cannot add this member. Start the members that have data. If a majority "
                 + "of them is lost, set cluster.force-new-cluster-on to the name of a survivor and restart it; \(advice)"
         case .notWantedYet(let size): "members of the cluster have cluster.size = \(size), which leaves this one out"
-        case .admission:
-            "the leader adds one member at a time, if it has the same cluster token, and replaces a member only while that one is silent"
+        case .admission: "the leader adds one member at a time, and replaces a member only while that one is silent"
         case .otherCluster(let id):
             "the data directory holds a removed member of another cluster than \(id.hexadecimal); empty it"
         }

@@ -53,18 +53,21 @@ struct DivergedPeer: Equatable {
 /// What clients lose if a lineage is given up for another.
 private enum Claim: Comparable {
     case nothing
-    /// Writes from before the operator replaced the lineage by a force or a restore.
-    case abandonedWrites
+    /// Writes from before the latest force or restore that separates the two.
+    case earlierWrites
     case writes
 
     init(of own: LineageSummary, against other: LineageSummary) {
         let inherited = own.identity.isChild(of: other.identity, by: .force) ? own.identity.forkIndex : 0
-        if let write = own.lastWrite, write.index > inherited, own.hasWrites(missingFrom: other) {
-            let isReplaced = other.identity.ancestors.contains(own.identity.id)
-            self = isReplaced && write.second < other.identity.beganAt / 1_000_000 ? .abandonedWrites : .writes
-        } else {
+        guard let write = own.lastWrite, write.index > inherited, own.hasWrites(missingFrom: other) else {
             self = .nothing
+            return
         }
+        let isReplaced =
+            other.identity.ancestors.contains(own.identity.id) && write.second < other.identity.beganAt / 1_000_000
+        // Otherwise a loser that restarts with `--force-new-cluster` would win with the writes with which it has lost.
+        let isForcedAgain = own.identity.ancestors.contains(other.identity.id) && write.index <= own.identity.forkIndex
+        self = isReplaced || isForcedAgain ? .earlierWrites : .writes
     }
 }
 

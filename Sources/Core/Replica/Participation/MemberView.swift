@@ -47,7 +47,7 @@ extension StateMachine {
             guard let entry = log.entry(at: index), entry.kind == .normal,
                 Command.isClientWrite(entry.data, changesKeys: true)
             else { continue }
-            summary?.lastWrite = ClientWrite(index: index, term: entry.term, second: times.latestSecond)
+            summary?.lastWrite = ClientWrite(index: index, term: entry.term, second: times.newestSecond)
             break
         }
         return summary

@@ -29,7 +29,7 @@ package struct Lineage: Equatable, Sendable {
     package private(set) var backupIndex: UInt64 = 0
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
-    /// The store's revision when the first leader assigned the id.
+    /// The store's revision when the first leader assigned the id, for peers of release 0.6.
     package internal(set) var firstRevision: Int64 = 0
     /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
     package var needsRevisionBump = false

@@ -72,9 +72,6 @@ package struct RevisionTimes: Equatable, Sendable {
         return (row.revision, min(row.first, second))
     }
 
-    /// The time of the last applied entry; nil below feature level 0.6.
-    package var latestSecond: Int64? { rows.last?.last }
-
     /// The seconds in one of which a revision was written; nil if it is older than the table.
     package func seconds(of revision: Int64) -> ClosedRange<Int64>? {
         rows.last { $0.revision < revision }.map { $0.first...$0.last }
