@@ -43,6 +43,21 @@ struct DiskBudgetTests {
         #expect(rooms.map { $0.maxUnmeasuredBytes / mebibyte } == [8, 338])
     }
 
+    @Test func writesStopWhileAllKeysCanStillBeDeleted() {
+        var usage = usage(free: (8 + 128) * mebibyte)
+        usage.databaseBytes = 300 * mebibyte
+        usage.keyCount = 1 << 20
+        #expect(isFull(usage))
+        usage.keyCount -= 1
+        #expect(!isFull(usage))
+    }
+
+    @Test func aStartOnAFullDiskKeepsTheMarginOfTheDatabase() {
+        let log = DiskBudget.fit(WALConfiguration(), freeBytes: 0)
+        let volumes: [UInt64] = [24, 511, 512, 8192]
+        #expect(volumes.map { DiskBudget(log, volumeBytes: $0 << 20).marginBytes / mebibyte } == [2, 8, 16, 16])
+    }
+
     @Test func aSpareSegmentIsAPartOfTheReserve() {
         #expect(usage(free: 0).ballastBytes == 80 * mebibyte)
         #expect(usage(free: 0, logFiles: ["1.wal", WALFormat.spareName]).ballastBytes == 16 * mebibyte)
@@ -89,6 +104,6 @@ struct DiskBudgetTests {
         let values = try text(of: "deploy/helm/moonraft/values.yaml")
         let size = try #require(values.firstMatch(of: #/\nstorage:\n  size: (\d+)Gi/#).flatMap { Int64($0.1) })
         let needed = try documentedBytes(quota: StateMachineConfiguration.defaultQuotaBytes) + 2 * 256 * mebibyte
-        #expect(needed <= size << 30)
+        #expect(needed + 128 * 2_000_000 <= size << 30)
     }
 }

@@ -17,6 +17,9 @@ struct RebuildState {
     /// Revisions of records deleted since the rebuild began.
     var deleted: [Revision] = []
     var isInterrupted = false
+    /// The rebuild once its thread has ended, while it waits for the backend thread.
+    var waiting: BackendRebuild?
+    var failure: DefragmentationOutcome?
 }
 
 extension BackendThread {
@@ -57,8 +60,12 @@ extension BackendThread {
                 // A snapshot and a stop wait for this thread, so it has normal priority.
                 let thread = OwnedThread(name: "defragment") { [self] in
                     let failure = copyRecords(rebuild, directory)
+                    rebuildNotes.withLock { notes in
+                        notes?.waiting = rebuild
+                        notes?.failure = failure
+                    }
                     performWithoutLimit { [self] _ in
-                        let outcome = finish(rebuild, failure)
+                        let outcome = finish(rebuild)
                         status.backend.isDefragmenting.store(false, ordering: .relaxed)
                         if outcome == .done {
                             let took = Instant.now - start
@@ -86,6 +93,13 @@ extension BackendThread {
     func endDefragmentation() {
         rebuildNotes.withLock { $0?.isInterrupted = true }
         rebuildThread.withLock { $0 }?.join()
+    }
+
+    /// Gives the space of the new file to a commit that waits for it. The end of the rebuild is queued behind that commit.
+    func abandonWaitingRebuild() {
+        guard let rebuild = rebuildNotes.withLock({ $0?.waiting.take() }) else { return }
+        rebuild.abandon()
+        rebuildNotes.withLock { $0?.failure = .failed("the disk is full, and a commit needed the space of the copy") }
     }
 
     /// Records what a commit deleted, so that a running rebuild can delete it too. Called for each commit.
@@ -121,9 +135,9 @@ extension BackendThread {
     }
 
     /// Brings the new file up to the last commit and puts it in place. Runs on the backend thread.
-    private func finish(_ rebuild: BackendRebuild, _ failure: DefragmentationOutcome?) -> DefragmentationOutcome {
+    private func finish(_ rebuild: BackendRebuild) -> DefragmentationOutcome {
         let notes = rebuildNotes.withLock { $0.take() } ?? RebuildState(isInterrupted: true)
-        if let failure = failure ?? (notes.isInterrupted ? .interrupted : nil) {
+        if let failure = notes.failure ?? (notes.isInterrupted ? .interrupted : nil) {
             rebuild.abandon()
             return failure
         }

@@ -32,6 +32,7 @@ final class BackendThread: Sendable {
     let fatal: FatalHandler
     let status: NodeStatus
     private let slowTime: Duration
+    private let keyCount: @Sendable () -> Int
     private let onCommitted: @Sendable (PendingCommit) -> Void
     private let onDiskMeasured: @Sendable (DiskRoom) -> Void
     let onDamage: @Sendable (Damage) -> Void
@@ -46,6 +47,7 @@ final class BackendThread: Sendable {
     init(
         backend: Backend, volume: DataVolume? = nil, slowTime: Duration, status: NodeStatus,
         report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
+        keyCount: @escaping @Sendable () -> Int = { 0 },
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
         onDiskMeasured: @escaping @Sendable (DiskRoom) -> Void = { _ in },
         onDamage: @escaping @Sendable (Damage) -> Void = { _ in },
@@ -57,6 +59,7 @@ final class BackendThread: Sendable {
         self.fatal = fatal
         self.onCommitted = onCommitted
         self.volume = volume
+        self.keyCount = keyCount
         self.onDiskMeasured = onDiskMeasured
         self.onDamage = onDamage
         self.onSlow = onSlow
@@ -144,7 +147,7 @@ final class BackendThread: Sendable {
     }
 
     private func measureDisk() {
-        if let room = volume?.measure(status.backend) { onDiskMeasured(room) }
+        if let room = volume?.measure(status.backend, keyCount: keyCount()) { onDiskMeasured(room) }
     }
 
     /// Commits, and waits for as long as the disk is full.
@@ -162,6 +165,7 @@ final class BackendThread: Sendable {
                 guard volume?.makeRoom(for: .database, attempt: attempt) == true else { throw error }
                 freeUnusedSpace()
                 measureDisk()
+                if volume?.isExhausted.load(ordering: .relaxed) == true { abandonWaitingRebuild() }
             }
         }
     }

@@ -2,6 +2,7 @@ import Glibc
 import MoonraftBase
 import MoonraftDisk
 import MoonraftReplica
+import MoonraftStorage
 import MoonraftThreads
 import Synchronization
 
@@ -35,6 +36,7 @@ package final class DataVolume: Sendable {
     private let memberPath: String
     private let logPath: String
     private let ballastPath: String
+    private let databasePath: String
     /// Its lock also guards the size of the ballast file. Only threads that may wait for the disk take it.
     private let state = Mutex(State())
     private let hasTriedSparseBallast = Atomic(false)
@@ -53,6 +55,7 @@ package final class DataVolume: Sendable {
         memberPath = directory.member
         logPath = directory.wal
         ballastPath = directory.ballast
+        databasePath = BackendFiles.data(directory.database)
     }
 
     /// The files of ``Writer/log``.
@@ -63,10 +66,19 @@ package final class DataVolume: Sendable {
     /// Whether the log can allocate a segment before it needs one, without the ballast.
     var hasRoomForSpareSegment: Bool { DiskSpace.freeBytes(memberPath) >= budget.segmentBytes + budget.marginBytes }
 
+    /// Call it before the log is opened. That deletes the spare segment, and another program could take its space during recovery.
+    func turnSpareSegmentIntoBallast() {
+        let disk = PosixDisk()
+        guard let spare = try? disk.list(logPath).first(where: WAL.isSpare) else { return }
+        try? disk.remove(logPath + "/" + spare)
+        try? disk.synchronizeDirectory(logPath)
+        state.withLock { _ in _ = restoreBallast(usage()) }
+    }
+
     /// Measures the disk, and brings the ballast to its size.
     ///
     /// - Returns: the room if it has changed.
-    func measure(_ backend: borrowing BackendStatus) -> DiskRoom? {
+    func measure(_ backend: borrowing BackendStatus, keyCount: Int) -> DiskRoom? {
         let databaseBytes = backend.measuredBytesInUse.load(ordering: .relaxed)
         let fileBytes = backend.fileBytes.load(ordering: .relaxed)
         let isDefragmenting = backend.isDefragmenting.load(ordering: .relaxed)
@@ -74,6 +86,7 @@ package final class DataVolume: Sendable {
             var usage = usage()
             usage.databaseBytes = Int64(clamping: databaseBytes)
             usage.reusableBytes = max(0, Int64(clamping: fileBytes) - usage.databaseBytes)
+            usage.keyCount = keyCount
             usage.isExhausted = Self.isRecent(state.lastWait)
             // A writer or a defragmentation may not have taken its part of the ballast yet.
             if !Self.isRecent(state.lastShortage), !isDefragmenting {
@@ -94,14 +107,18 @@ package final class DataVolume: Sendable {
         let repeatsAtOnce: Bool? = state.withLock { state in
             let usage = usage()
             // Release only what is needed, because the program that has filled the disk may take the rest.
-            let missing = (bytes ?? budget.marginBytes / 8) + Self.slackBytes - usage.freeBytes
+            let neededBytes = bytes ?? budget.marginBytes / 8
+            let missing = neededBytes + Self.slackBytes - usage.freeBytes
             if missing <= 0 { return attempt <= Self.maxUnexplainedFailures || Self.isRecent(state.lastShortage) }
             state.lastShortage = .now
             hasReserve.store(false, ordering: .relaxed)
             // A member serves while its database waits, but not without its log.
             let kept = writer == .log ? 0 : budget.wantedBallastBytes(usage) - budget.marginBytes + 2 * Self.slackBytes
             let rest = usage.ballastBytes - missing
-            if rest >= kept, truncate(ballastPath, off_t(rest)) == 0 { return true }
+            if rest >= kept, shrinkBallast(to: rest) {
+                if writer == .database { extendDatabase(by: neededBytes) }
+                return true
+            }
             state.lastWait = .now
             return nil
         }
@@ -117,8 +134,26 @@ package final class DataVolume: Sendable {
             let usage = usage()
             let rest = usage.ballastBytes + usage.freeBytes - Int64(clamping: bytes) - Self.slackBytes
             guard rest >= 2 * Self.slackBytes, rest < usage.ballastBytes else { return }
-            if truncate(ballastPath, off_t(rest)) == 0 { hasReserve.store(false, ordering: .relaxed) }
+            if shrinkBallast(to: rest) { hasReserve.store(false, ordering: .relaxed) }
         }
+    }
+
+    private func shrinkBallast(to bytes: Int64) -> Bool {
+        let disk = PosixDisk()
+        guard let file = try? disk.open(ballastPath, .readWrite) else { return false }
+        defer { try? disk.close(file) }
+        guard ftruncate(file.descriptor, off_t(bytes)) == 0 else { return false }
+        // Ext4 counts the blocks as free only once its journal has the change.
+        try? disk.synchronize(file)
+        return true
+    }
+
+    /// Claims released space at once. Another program could take it while the transaction is built again.
+    private func extendDatabase(by bytes: Int64) {
+        let disk = PosixDisk()
+        guard let file = try? disk.open(databasePath, .readWrite) else { return }
+        defer { try? disk.close(file) }
+        if let size = try? disk.size(file) { _ = posix_fallocate(file.descriptor, off_t(size), off_t(bytes)) }
     }
 
     private func usage() -> DiskBudget.Usage {
@@ -138,7 +173,7 @@ package final class DataVolume: Sendable {
         let wanted = budget.wantedBallastBytes(usage)
         if usage.ballastBytes == wanted { return true }
         if usage.ballastBytes > wanted {
-            return !budget.shrinksBallast(usage) || truncate(ballastPath, off_t(wanted)) == 0
+            return !budget.shrinksBallast(usage) || shrinkBallast(to: wanted)
         }
         let size = min(wanted, usage.ballastBytes + usage.freeBytes - Self.slackBytes)
         let disk = PosixDisk()

@@ -131,6 +131,7 @@ package final class Node: Sendable {
             backend = BackendThread(
                 backend: opened.backend, volume: opened.volume, slowTime: slow, status: status, report: report,
                 fatal: fatal,
+                keyCount: { [store] in store.keyCount },
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
                 onDiskMeasured: { mailbox.post(.diskMeasured($0)) },
                 onDamage: { mailbox.post(.damaged($0)) },

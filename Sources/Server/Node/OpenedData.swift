@@ -39,8 +39,10 @@ struct OpenedData {
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         directory = try DataDirectory(root: options.dataDirectory, disk: PosixDisk())
         var options = options
-        options.wal = DiskBudget.fit(options.wal, freeBytes: DiskSpace.freeBytes(directory.member))
-        volume = DataVolume(directory, budget: DiskBudget(options.wal))
+        let space = DiskSpace.usage(directory.member)
+        options.wal = DiskBudget.fit(options.wal, freeBytes: space?.free ?? .max)
+        volume = DataVolume(directory, budget: DiskBudget(options.wal, volumeBytes: space?.size))
+        volume.turnSpareSegmentIntoBallast()
         let disk = volume.disk
         savedIndex = SavedIndex(directory, options)
         let isNew = try !WAL.exists(disk: disk, directory: directory.wal)

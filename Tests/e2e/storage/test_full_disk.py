@@ -5,11 +5,15 @@ Method: each member has a tmpfs in a mount namespace of its own. A neighbour tak
 
 import os
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
+import grpc
 import pytest
 
-from harness import NOT_APPLICABLE, Server, failure, refused
+from harness import NOT_APPLICABLE, Server, failure, put_op, refused
 from mistakes import Site, alarms, read, says, until, write
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -67,6 +71,13 @@ def put_until_full(client):
     return keys
 
 
+def size(path):
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
 def stored_keys(client):
     return [kv.key for kv in client.prefix(b"d/", keys_only=True).kvs]
 
@@ -85,6 +96,65 @@ def test_a_database_that_fills_its_disk_loses_nothing_and_takes_writes_after_a_c
         until(lambda: client.put(b"again", os.urandom(MIB // 2)))
         client.call("Maintenance.Defragment")
     assert alarms(member) == set()
+    member.stop()
+
+
+@pytest.mark.long
+def test_a_disk_that_small_keys_have_filled_has_room_to_delete_them_all(tmp_path, mount):
+    member = Server(tmp_path)
+    mount(member, 24)
+    with member.start().client() as client:
+        with refused("RESOURCE_EXHAUSTED", FULL):
+            for first in range(0, 200_000, 125):
+                client.txn(success=[put_op(b"d/%078d" % number, os.urandom(150)) for number in range(first, first + 125)])
+        client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+        until(lambda: client.put(b"again"))
+    member.stop()
+
+
+@pytest.mark.long
+def test_a_commit_does_not_wait_for_the_space_of_a_defragmentation_that_waits_for_it(tmp_path, mount):
+    member = Server(tmp_path)
+    volume = mount(member, 160)
+    with member.start().client() as client, ThreadPoolExecutor() as pool:
+        # The tombstones of these keys exceed the reserve.
+        for _ in range(400):
+            client.put(b"d/" + os.urandom(40_000), os.urandom(60_000))
+        volume.fill()
+        until(lambda: len(list(volume.path.glob("member/wal/*.wal"))) == 1)
+        client.compact(2, physical=True)
+        volume.fill()
+        database, neighbour = size(volume.path / "member/db/data.mdb"), volume.path / "neighbour"
+        os.truncate(neighbour, size(neighbour) - database)
+        defragmentation = pool.submit(client.call, "Maintenance.Defragment")
+        while not defragmentation.done() and size(volume.path / "member/db/rebuild/data.mdb") < 0.7 * database:
+            time.sleep(0.001)
+        client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+    member.stop()
+
+
+@pytest.mark.long
+def test_a_neighbour_that_takes_every_freed_byte_stops_no_compaction_and_crashes_no_defragmentation(tmp_path, mount):
+    member = Server(tmp_path)
+    volume = mount(member, 600)
+    with member.start().client() as client, ThreadPoolExecutor() as pool:
+        for _ in range(50):
+            client.put(b"d/" + os.urandom(10_000))
+
+        def clean_up():
+            client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+            for _ in range(20):
+                with suppress(grpc.RpcError):
+                    client.call("Maintenance.Defragment")
+                assert stored_keys(client) == []
+
+        volume.fill()
+        work = pool.submit(clean_up)
+        while not work.done():
+            volume.fill()
+            time.sleep(0.002)
+        work.result()
+    volume.free()
     member.stop()
 
 

@@ -13,6 +13,7 @@ package struct DiskBudget: Equatable, Sendable {
         /// The pages of the database that are in use, and those that it can use again.
         package var databaseBytes: Int64 = 0
         package var reusableBytes: Int64 = 0
+        package var keyCount = 0
         /// Whether a write to the log or the database is waiting for space.
         package var isExhausted = false
         let hasOldSegments: Bool
@@ -28,6 +29,8 @@ package struct DiskBudget: Equatable, Sendable {
 
     private static let minSegmentBytes = 2 << 20
     private static let maxMarginBytes: Int64 = 16 << 20
+    /// What the deletion of a key of 88 bytes adds to the database. Most keys are shorter.
+    private static let tombstoneBytes: Int64 = 128
     /// A segment takes at most this fraction of the space that is free at the start.
     private static let segmentDivisor: UInt64 = 32
     /// Old segments are kept while there is room for this many new ones, beside a copy of the database.
@@ -37,9 +40,15 @@ package struct DiskBudget: Equatable, Sendable {
 
     package let segmentBytes: Int64
     /// The part of the reserve that is meant for the database.
-    package var marginBytes: Int64 { min(segmentBytes, Self.maxMarginBytes) }
+    package let marginBytes: Int64
 
-    package init(_ log: WALConfiguration) { segmentBytes = Int64(log.fileBytes) }
+    /// - Parameter volumeBytes: the size of the disk; nil if it is unknown. The margin follows it and not the free space, because
+    ///   a start on a full disk must not give the margin away.
+    package init(_ log: WALConfiguration, volumeBytes: UInt64? = nil) {
+        segmentBytes = Int64(log.fileBytes)
+        let logOnEmptyDisk = volumeBytes.map { Self.fit(log, freeBytes: $0) } ?? log
+        marginBytes = min(Int64(logOnEmptyDisk.fileBytes), Self.maxMarginBytes)
+    }
 
     /// The same log with segments that suit a disk.
     package static func fit(_ log: WALConfiguration, freeBytes: UInt64) -> WALConfiguration {
@@ -60,8 +69,9 @@ package struct DiskBudget: Equatable, Sendable {
         // An old segment becomes the spare one as soon as it is released.
         let releasableBytes = usage.hasOldSegments ? segmentBytes : 0
         let surplus = usage.freeBytes + usage.ballastBytes + releasableBytes - wantedBallastBytes(usage)
-        // Deletes add tombstones before a compaction frees anything, so a larger database stops earlier.
-        let headroom = marginBytes / 2 + min(usage.databaseBytes / 16, 4 * marginBytes)
+        // Deletes add tombstones before a compaction frees anything. If those did not fit, no compaction could follow.
+        let tombstones = min(Int64(usage.keyCount) * Self.tombstoneBytes, usage.databaseBytes)
+        let headroom = marginBytes / 2 + max(tombstones, min(usage.databaseBytes / 16, 4 * marginBytes))
         let bytes = surplus + usage.reusableBytes - headroom
         // Free pages may be too scattered for large values, and the file then grows into the reserve. But the file never
         // shrinks, so one that is nearly empty must take writes in any case.
@@ -70,7 +80,8 @@ package struct DiskBudget: Equatable, Sendable {
         let isFull = isReserveSpent || bytes <= (previous.isFull ? marginBytes / 4 : 0)
         let isScarce = surplus < Self.comfortableSegments * segmentBytes + usage.databaseBytes + usage.reusableBytes
         return DiskRoom(
-            bytes: isFull ? 0 : bytes, maxUnmeasuredBytes: surplus < Self.suddenFillBytes ? marginBytes / 2 : .max,
+            bytes: isFull ? 0 : bytes,
+            maxUnmeasuredBytes: surplus < Self.suddenFillBytes ? min(marginBytes, segmentBytes) / 2 : .max,
             releasesLog: isScarce && usage.hasOldSegments)
     }
 

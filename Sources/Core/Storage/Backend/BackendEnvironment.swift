@@ -41,6 +41,9 @@ final class BackendEnvironment: @unchecked Sendable {
 
     init(path: String, configuration: BackendConfiguration) throws(BackendError) {
         try checkLibraryVersion(toOpen: path)
+        try onBackendDisk { () throws(DiskError) in
+            try BackendFiles.allocateLock(path, readers: configuration.maxReaders)
+        }
         self.path = path
         mapBytes = configuration.mapBytes
         maxReaders = configuration.maxReaders

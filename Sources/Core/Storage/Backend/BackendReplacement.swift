@@ -38,8 +38,12 @@ extension Backend {
             try disk.rename(file, to: BackendFiles.data(path))
             try disk.synchronizeDirectory(path)
             try disk.synchronizeDirectory(directory)
-            // The new environment creates its own lock file (BackendEnvironments.swift).
+            // The new environment needs its own lock file (BackendEnvironments.swift).
             if try disk.list(path).contains(BackendFiles.lockName) { try disk.remove(BackendFiles.lock(path)) }
+            // A full disk has no room for another one, but a rebuild has left its own.
+            if directory == BackendFiles.rebuild(path) {
+                try disk.rename(BackendFiles.lock(directory), to: BackendFiles.lock(path))
+            }
         }
         return BackendReplacement(environments, try BackendEnvironment(path: path, configuration: configuration))
     }
