@@ -24,6 +24,17 @@ import Testing
         return cluster
     }
 
+    @Test func theSameSnapshotFromADeposedLeaderDoesNotDeleteTheFileOfItsSuccessor() throws {
+        let cluster = try Cluster.led()
+        let replica = try cluster.replica(3)
+        let metadata = SnapshotMetadata(index: 100, term: replica.term, confState: replica.raft.confState)
+        for (leader, term) in [(2, replica.term - 1), (1, replica.term)] as [(MemberID, Term)] {
+            let message = Message(from: leader, to: 3, term: term, body: .snapshot(metadata))
+            replica.handle(.snapshotArrived(message), now: cluster.now)
+        }
+        #expect(replica.backend.isInstalling && replica.takeEffects(now: cluster.now).unusedSnapshot == nil)
+    }
+
     @Test func aChangeWithinASnapshotIsNotMadeAgain() throws {
         let asked = Asked()
         let added = Member(id: 9, name: "", peerURLs: ["http://m9"], clientURLs: [], isLearner: true)

@@ -74,6 +74,8 @@ extension Replica {
             if raft.snapshotBeingInstalled == metadata {
                 backend.accept(Installation(metadata, from: message.from, needsMarker: raft.installRestartsLog))
                 saveMembership(metadata)
+                // A deposed leader may have sent the same snapshot in this turn.
+                if effects.unusedSnapshot?.index == metadata.index { effects.unusedSnapshot = nil }
                 if backend.isDefragmenting { effects.interruptDefragmentation = true }
                 return
             }

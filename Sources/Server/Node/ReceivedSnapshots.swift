@@ -24,6 +24,11 @@ struct ReceivedSnapshots: Sendable {
         (try? PosixDisk().list(directory))?.contains(Self.name(index: index, term: term)) ?? false
     }
 
+    func hasFile(of message: Message) -> Bool {
+        guard case .snapshot(let metadata) = message.body else { return false }
+        return exists(index: metadata.index, term: metadata.term)
+    }
+
     func remove(index: UInt64, term: UInt64) { try? PosixDisk().remove(path(index: index, term: term)) }
 
     /// Removes all files but partial ones, which the transport owns. Called at start, after recovery.

@@ -105,6 +105,7 @@ final class ReplicaDriver {
         replica.wallClockSecond = secondsSince1970()
         let proposedBefore = replica.statistics.proposedBytes
         for input in inputs {
+            if case .snapshotArrived(let message) = input, !parts.files.hasFile(of: message) { continue }
             replica.handle(input, now: now)
             // The committed bytes are no longer pending, and the next input may be a write that needs space.
             if case .backendCommitted = input { updateStorageBytes() }
@@ -202,10 +203,7 @@ final class ReplicaDriver {
         if let release = effects.release { parts.log.release(release) }
         if effects.makeRoomForRepair { makeRoomForRepair() }
         if let request = effects.hashHistory { parts.hashes.hash(request) }
-        if let unused = effects.unusedSnapshot {
-            let files = parts.files
-            parts.backend.performWithoutLimit { _ in files.remove(index: unused.index, term: unused.term) }
-        }
+        if let unused = effects.unusedSnapshot { discard(unused) }
         if effects.isStopped { isStopping = true }
         if effects.isRemoved {
             evict("the member has been permanently removed from the cluster: its removal was applied")
@@ -282,6 +280,14 @@ final class ReplicaDriver {
     private func makeRoomForRepair() {
         let liveBytes = replica.machine.appliedIndex > 0 ? parts.status.backend.fileBytes.load(ordering: .relaxed) : nil
         parts.backend.performWithoutLimit { [files = parts.damagedDatabases] _ in files.makeRoom(liveBytes: liveBytes) }
+    }
+
+    /// Another leader's copy of this snapshot gets the same name. So the name goes within the turn, and a later arrival either
+    /// has its file or is dropped. The backend thread frees the blocks, which can take long.
+    private func discard(_ unused: SnapshotMetadata) {
+        let file = open(parts.files.path(index: unused.index, term: unused.term), O_RDONLY | O_CLOEXEC)
+        parts.files.remove(index: unused.index, term: unused.term)
+        if file >= 0 { parts.backend.performWithoutLimit { _ in close(file) } }
     }
 
     private func install(_ metadata: SnapshotMetadata) {
