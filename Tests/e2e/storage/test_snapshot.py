@@ -206,6 +206,11 @@ def test_damage_is_named(client, tmp_path):
 # -- Restore
 
 
+def revision_by_the_clock():
+    """100,000 for each second since the start of 2025."""
+    return time.time_ns() // 10_000 - 1_735_689_600 * 100_000
+
+
 @pytest.mark.moonraft
 def test_saved_under_load_then_restored(server, client, tmp_path):
     """Writers do not stop for the snapshot; what they had been told before it is in it, with its revision."""
@@ -237,12 +242,12 @@ def test_saved_under_load_then_restored(server, client, tmp_path):
     offline("verify", tmp_path / "load.db")
     found = status(tmp_path / "load.db")
     assert top <= found["revision"] <= after
-    began = time.time_ns() // 1000
+    began = revision_by_the_clock()
     member = restored(tmp_path, tmp_path / "load.db").start()
     with member.client() as fresh:
         reply = fresh.prefix(b"load/")
         raised = reply.header.revision
-        assert began <= raised <= time.time_ns() // 1000
+        assert began <= raised <= revision_by_the_clock()
         assert reply.header.cluster_id != client.range(b"x").header.cluster_id
         pairs = {kv.key: kv for kv in reply.kvs}
         for key, (value, revision) in before.items():
@@ -427,13 +432,13 @@ def test_three_members_from_one_file(client, tmp_path):
     trio = Trio(tmp_path, path)
     content = [status(member.data / "member/db/data.mdb") for member in trio.members]
     assert content[0] == content[1] == content[2], "backends are equal before the first start"
-    began = time.time_ns() // 1000
+    began = revision_by_the_clock()
     trio.start()
     clients = [member.client() for member in trio.members]
     assert len({c.range(b"x").header.cluster_id for c in clients}) == 1
     assert len({c.range(b"x").header.member_id for c in clients}) == 3
     revision = clients[0].put(b"after", b"1").header.revision
-    assert began < revision <= time.time_ns() // 1000
+    assert began < revision <= revision_by_the_clock()
     for connected in clients:
         assert connected.get(b"after").value == b"1"
         assert connected.range(b"\0", b"\0", count_only=True).count == found["totalKey"] + 1

@@ -64,15 +64,24 @@ package struct DiskBudget: Equatable, Sendable {
         marginBytes + (usage.hasSpareSegment ? 0 : segmentBytes)
     }
 
+    /// The space that a member needs beside its database and two segments before it accepts writes.
+    package func bytesToAcceptWrites(databaseBytes: Int64, keyCount: Int) -> Int64 {
+        marginBytes + headroom(databaseBytes: databaseBytes, keyCount: keyCount) + marginBytes / 2
+    }
+
+    /// Deletes add tombstones before a compaction frees anything. If those did not fit, no compaction could follow.
+    private func headroom(databaseBytes: Int64, keyCount: Int) -> Int64 {
+        let tombstones = min(Int64(keyCount) * Self.tombstoneBytes, databaseBytes)
+        return marginBytes / 2 + max(tombstones, min(databaseBytes / 16, 4 * marginBytes))
+    }
+
     /// - Parameter previous: the last result. A full disk needs some room before it accepts writes again.
     package func room(_ usage: Usage, after previous: DiskRoom) -> DiskRoom {
         // An old segment becomes the spare one as soon as it is released.
         let releasableBytes = usage.hasOldSegments ? segmentBytes : 0
         let surplus = usage.freeBytes + usage.ballastBytes + releasableBytes - wantedBallastBytes(usage)
-        // Deletes add tombstones before a compaction frees anything. If those did not fit, no compaction could follow.
-        let tombstones = min(Int64(usage.keyCount) * Self.tombstoneBytes, usage.databaseBytes)
-        let headroom = marginBytes / 2 + max(tombstones, min(usage.databaseBytes / 16, 4 * marginBytes))
-        let bytes = surplus + usage.reusableBytes - headroom
+        let bytes =
+            surplus + usage.reusableBytes - headroom(databaseBytes: usage.databaseBytes, keyCount: usage.keyCount)
         // Free pages may be too scattered for large values, and the file then grows into the reserve. But the file never
         // shrinks, so one that is nearly empty must take writes in any case.
         let isNearlyEmpty = usage.reusableBytes > 4 * usage.databaseBytes + marginBytes

@@ -3,18 +3,21 @@ import MoonraftBolt
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftNode
+import MoonraftReplica
 import MoonraftStorage
 
 /// Checks, before anything is written, that a member can hold etcd's data and continue to accept writes.
 struct ImportCapacity {
     private let size: ImportSize
     private let logBytes: UInt64
+    private let keyCount: Int
 
     /// Nil for a file that Moonraft wrote. Its data has had this size before, and nothing may delay a recovery.
     init?(_ report: SnapshotReport, _ member: NewMember) {
         guard report.isFromEtcd, var size = report.importSize else { return nil }
         for entry in member.entries { size.add(keyBytes: RevisionKey.byteCount, valueBytes: entry.command.count) }
         self.size = size
+        keyCount = report.totalKeys
         logBytes = member.entries.reduce(0) { $0 + UInt64($1.command.count) }
     }
 
@@ -34,15 +37,17 @@ struct ImportCapacity {
         // LMDB copies the pages that it changes, and the log has a spare segment.
         let database = size.bytes + size.bytes / 16
         let log = logBytes + 2 * UInt64(wal.segmentBytes)
+        let reserve = DiskBudget(wal).bytesToAcceptWrites(databaseBytes: Int64(clamping: database), keyCount: keyCount)
+        let needed = database + log + UInt64(reserve)
         var existing = URL(fileURLWithPath: directory).standardized
         while existing.path != "/", !FileManager.default.fileExists(atPath: existing.path) {
             existing.deleteLastPathComponent()
         }
         let free = DiskSpace.freeBytes(existing.path)
-        if database + log <= free { return nil }
+        if needed <= free { return nil }
         return """
-            the disk needs \(database + log) free bytes, but has \(free): \(database) for the database, and \(log) for the \
-            log (twice storage.wal-segment-size)
+            the disk needs \(needed) free bytes, but has \(free): \(database) for the database, \(log) for the \
+            log (twice storage.wal-segment-size), and \(reserve) in reserve
             """
     }
 }
