@@ -68,7 +68,11 @@ final class DeclaredUsers {
         else { return }
 
         let auth = node.auth
-        let changes = AccountChange.plan(from: accounts(in: auth, verifying: wanted), to: wanted)
+        // A follower with an invalid file may never have read what the leader has applied, and must not undo that.
+        let hasRoot = auth.sortedUsers.contains { $0.name == AuthState.root && $0.roles.contains(AuthState.root) }
+        let onlyEnables = !isLeader && problem != nil && hasRoot
+        let changes =
+            onlyEnables ? [.enable] : AccountChange.plan(from: accounts(in: auth, verifying: wanted), to: wanted)
         guard let first = changes.first else {
             matching = auth
             attempts = (0, Self.pauses, .distantPast)
