@@ -193,9 +193,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'moonraft_serving{job="moonraft",instance="a:2379",state="other_history"}', values: '1x30'}
-      - {series: 'moonraft_serving{job="moonraft",instance="a:2379",state="stalled"}', values: '0x30'}
+      - {series: 'moonraft_stalled{job="moonraft",instance="a:2379"}', values: '0x30'}
       - {series: 'moonraft_serving{job="moonraft",instance="b:2379",state="other_history"}', values: '0x30'}
-      - {series: 'moonraft_serving{job="moonraft",instance="b:2379",state="stalled"}', values: '0x9 1x20'}
+      - {series: 'moonraft_stalled{job="moonraft",instance="b:2379"}', values: '0x9 1x20'}
       - {series: 'moonraft_serving{job="moonraft",instance="c:2379",state="serving"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m

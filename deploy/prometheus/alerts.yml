@@ -35,7 +35,7 @@ groups:
           runbook_url: docs/operating/runbook.md#a-member-is-down
 
       - alert: MoonraftStalled
-        expr: moonraft_serving{state="stalled"} == 1
+        expr: moonraft_stalled == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -25,6 +25,7 @@ final class LogWriter: Sendable {
     private let volume: DataVolume
     /// Jobs that the log thread has queued or is running: batches, releases, segment preparation.
     private let outstanding = Atomic<Int>(0)
+    private let secondsWithoutProgress = Atomic<UInt64>(0)
     /// The duration of the last sync in nanoseconds.
     private let lastSync = Atomic<Int64>(0)
     private let slowTime: Duration
@@ -79,6 +80,11 @@ final class LogWriter: Sendable {
     /// Whether the log thread has nothing to do.
     var isIdle: Bool { outstanding.load(ordering: .acquiring) == 0 }
 
+    /// Call it once a second. Returns how many seconds the log thread has spent on its current jobs.
+    func countSecondWithoutProgress() -> UInt64 {
+        isIdle ? 0 : secondsWithoutProgress.add(1, ordering: .relaxed).newValue
+    }
+
     /// Whether `persistNow` would neither wait for the log thread nor for a slow or full disk.
     var isIdleAndQuick: Bool {
         isIdle && .nanoseconds(lastSync.load(ordering: .relaxed)) < Self.quickSyncTime
@@ -131,6 +137,7 @@ final class LogWriter: Sendable {
         var loop: (any TurnLoop)?
         var isPreparing = true
         while true {
+            secondsWithoutProgress.store(0, ordering: .relaxed)
             batch.removeAll(keepingCapacity: true)
             let pause = isPreparing ? Self.preparationPause : .seconds(1)
             jobs.take(into: &batch, deadline: Instant.now + pause)

@@ -308,10 +308,10 @@ package final class Node: Sendable {
     /// The store's revision; nil during a repair, because the store may be empty until then.
     package var trustedRevision: Int64? { status.serving == .repairing ? nil : store.currentRevision }
 
-    /// Notices a turn that does not end, for example because it waits for a disk that hangs. The replica cannot report
+    /// Notices a turn or a write to the log that does not end, usually because the disk hangs. The replica cannot report
     /// that itself. Call this once a second, on a thread that does not use the disk.
     package func watchTurns() {
-        status.countSecondWithoutTurn(limit: options.replica.requestTimeout)
+        status.countSecond(logWaitSeconds: writer.countSecondWithoutProgress(), limit: options.replica.requestTimeout)
     }
 
     /// Verifies the whole database at once, because a copy of it was found damaged.

@@ -3,11 +3,13 @@
 Method: a preloaded library makes the disk of one member hang; a plugin's timer writes in a cluster that waits.
 """
 
+from contextlib import ExitStack
+
 import pytest
 
 from clusters import http_status
 from etcd_directories import ETCD
-from harness import Command, Server, failure, moonctl_binary
+from harness import Command, Server, failure, moonctl_binary, run
 from migration import migrate
 from mistakes import NOT_SERVING, PATIENCE, SERVING, Site, alarms, never, read, says, until, write
 from stalled_disk import COMPILER, fault, library  # noqa: F401
@@ -48,6 +50,28 @@ def test_a_member_whose_disk_hangs_sends_its_clients_away_and_returns_with_the_d
             assert all(member.is_ready() for member in healthy)
     assert site.settle(3) == ids and hung.serving_state() == "serving"
     assert read(hung, b"key/") == written and alarms(hung) == set()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(COMPILER is None, reason="no C compiler")
+@pytest.mark.parametrize("size", [1, 3])
+def test_members_that_keep_their_clients_still_report_that_their_disks_hang(tmp_path, library, size):  # noqa: F811
+    site = Site(tmp_path)
+    for member in site:
+        member.env["LD_PRELOAD"] = str(library)
+    site.form(size)
+    leader = site.roles(size)[0]
+    with leader.client() as client, ExitStack() as faults:
+        # After a slow sync, the log thread does the next one, so no event loop hangs.
+        faults.enter_context(fault(leader, "slow-member"))
+        client.put(b"key")
+        for member in site[:size]:
+            faults.enter_context(fault(member, "stall-member"))
+        assert failure(client.put, b"key", timeout=1)
+        until(lambda: "DISK STALLED" in leader.page("/health")[1])
+        until(lambda: "its disk hangs" in run([moonctl_binary(), *leader.ctl_flags, "doctor"], check=False).stdout)
+        assert client.range(b"key", serializable=True).kvs
+    until(lambda: leader.page("/health")[0] == 200)
 
 
 def test_a_timer_does_not_open_a_cluster_that_waits_for_a_migration(tmp_path):

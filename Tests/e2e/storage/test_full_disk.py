@@ -13,6 +13,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from clusters import http_status
 from harness import NOT_APPLICABLE, Server, failure, put_op, refused
 from mistakes import Site, alarms, read, says, until, write
 
@@ -170,6 +171,8 @@ def test_a_member_serves_and_starts_on_a_disk_that_a_neighbour_has_filled(tmp_pa
         volume.fill()
         keys = put_until_full(client)
     says(member, "the disk is full")
+    until(lambda: http_status(member.url + "/health") == (503, b'{"health":"false","reason":"DISK FULL"}'))
+    assert [http_status(member.url + page)[0] for page in ("/health?exclude=NOSPACE", "/readyz")] == [200, 200]
     member.terminate()
     assert member.process.returncode == 0
     volume.fill()

@@ -117,6 +117,10 @@ final class HTTPEndpoints {
         if status.isDamaged.load(ordering: .relaxed) && !excluded.contains("CORRUPT") {
             return respondToHealthCheck(responder, reason: "DATABASE DAMAGED")
         }
+        if context.node.volume.roomBytes.load(ordering: .relaxed) == 0 && !excluded.contains("NOSPACE") {
+            return respondToHealthCheck(responder, reason: "DISK FULL")
+        }
+        if status.isStalled { return respondToHealthCheck(responder, reason: "DISK STALLED") }
         if !status.hasLeader { return respondToHealthCheck(responder, reason: "RAFT NO LEADER") }
         confirmRead { [self] error in
             respondToHealthCheck(responder, reason: error.map { "RANGE ERROR:\($0)" } ?? readLocally())

@@ -143,6 +143,9 @@ enum MetricsEndpoint {
             let isActive = status.replicated.activeAlarms.withLock { $0.contains { $0.type == type } }
             out.sample("moonraft_alarms", labels: [("type", type.wireName)], isActive ? 1 : 0)
         }
+        out.single(
+            "moonraft_stalled", .gauge, "Whether this member has stopped applying, even if it keeps its clients.",
+            status.isStalled ? 1 : 0)
         out.family("moonraft_serving", .gauge, "1 for the state of this member: it serves clients, or why it does not.")
         for state in Serving.allCases {
             out.sample("moonraft_serving", labels: [("state", state.name)], state == status.serving ? 1 : 0)

@@ -106,7 +106,7 @@ extension MemberRecord {
         series(name, equal: 1).contains { $0[label] == value }
     }
 
-    var isStalled: Bool { isSet("moonraft_serving", "state", "stalled") }
+    var isStalled: Bool { self["moonraft_stalled"] == 1 }
 
     func name(of id: String) -> String { facts.names[id] ?? id }
 }

@@ -108,7 +108,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftStalled", .critical, for: "1m",
-                            #"moonraft_serving{state="stalled"} == 1"#,
+                            "moonraft_stalled == 1",
                             summary: "{{ $labels.instance }} has stopped applying, probably because its disk hangs.")
                     ]),
                 Check(

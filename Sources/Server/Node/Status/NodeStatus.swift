@@ -41,6 +41,9 @@ import Synchronization
     package let walBytesWritten = Atomic<UInt64>(0)
     package let syncs = RecentSyncs()
 
+    /// Whether a turn or a write to the log has lasted longer than a request may. `countSecond` writes it.
+    private let hasOverdueWork = Atomic<Bool>(false)
+
     /// Whether this member must not serve clients while authentication is off. It follows the configuration.
     package let requiresAuthentication = Atomic<Bool>(false)
     package let maintenance = MaintenanceDurations()
@@ -71,11 +74,16 @@ import Synchronization
     }
 
     /// Counts checks and not time, so a process that was paused as a whole does not look stalled.
-    func countSecondWithoutTurn(limit: Duration) {
-        guard availability.countSecondWithoutTurn() > limit.wholeSeconds, serving.level != .nothing,
-            !isSoleVoter.load(ordering: .relaxed)
-        else { return }
-        set(.stalled)
+    func countSecond(logWaitSeconds: UInt64, limit: Duration) {
+        let isTurnOverdue = availability.countSecondWithoutTurn() > limit.wholeSeconds
+        hasOverdueWork.store(isTurnOverdue || logWaitSeconds > limit.wholeSeconds, ordering: .relaxed)
+        if isTurnOverdue, serving.level != .nothing, !isSoleVoter.load(ordering: .relaxed) { set(.stalled) }
+    }
+
+    /// Whether this member has stopped applying. Unlike `serving`, it also says so if the member keeps its clients.
+    package var isStalled: Bool {
+        let state = serving
+        return state == .stalled || (state.level != .nothing && hasOverdueWork.load(ordering: .relaxed))
     }
 
     package func set(_ state: Serving) { availability.set(state) }
