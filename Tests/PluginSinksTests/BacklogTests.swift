@@ -89,6 +89,19 @@ import Testing
         try add([line], to: backlog)
     }
 
+    @Test(arguments: [((256 << 10) - 1, true), (256 << 10, false)])
+    func aReceivedLastFileDoesNotKeepTheDiskFull(bytes: Int, stays: Bool) throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let backlog = try spool()
+        try add([String(repeating: "x", count: bytes - 1)], to: backlog)
+        let batch = try #require(try backlog.first(1, bytes: bytes))
+        #expect(backlog.drop(batch))
+        #expect(FileManager.default.fileExists(atPath: directory + "/1.lines") == stays)
+        try add(["new"], to: backlog)
+        #expect(lines(try backlog.first(9, bytes: 100)) == ["new"])
+        #expect(lines(try spool().first(9, bytes: 100)) == ["new"])
+    }
+
     @Test func aBatchFromBeforeAClearanceDropsNothing() throws {
         let backlog = MemoryBacklog()
         try add(["old"], to: backlog)

@@ -25,6 +25,8 @@ final class SpoolBacklog: Backlog {
     }
 
     private static let segmentBytes = 8 << 20
+    /// The last file ends early at this size once the receiver has all of it, because the disk may be full.
+    private static let receivedSegmentBytes = 256 << 10
     private let directory: String
     private let maxBytes: Int
     /// This lock is held while the disk is written.
@@ -92,7 +94,7 @@ final class SpoolBacklog: Backlog {
                 return "more than \(maxBytes >> 20) MiB wait for the receiver"
             }
             if state.writer < 0 || state.segments.last.map({ $0.size >= Self.segmentBytes }) ?? true {
-                if let problem = begin(&state) { return problem }
+                if let problem = begin(&state, fullAt: Self.segmentBytes) { return problem }
             }
             let last = state.segments.count - 1
             let size = state.segments[last].size
@@ -111,10 +113,10 @@ final class SpoolBacklog: Backlog {
     }
 
     /// Starts the next file, or continues the last one after a restart.
-    private func begin(_ state: inout State) -> String? {
+    private func begin(_ state: inout State, fullAt fullBytes: Int) -> String? {
         if state.writer >= 0 { close(state.writer) }
         let last = state.segments.last
-        let isNew = last.map { $0.size >= Self.segmentBytes } ?? true
+        let isNew = last.map { $0.size >= fullBytes } ?? true
         let number = isNew ? (last?.number ?? 0) + 1 : last?.number ?? 1
         state.writer = moonraft_open(Self.path(directory, number), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW, 0o600)
         guard state.writer >= 0 else { return Self.reason("open") }
@@ -142,12 +144,7 @@ final class SpoolBacklog: Backlog {
 
     func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch? {
         let (batch, problem) = state.withLock { state -> (ExportBatch?, String?) in
-            while let first = state.segments.first, state.offset >= first.size, state.segments.count > 1 {
-                unlink(Self.path(directory, first.number))
-                state.segments.removeFirst()
-                state.offset = 0
-                savePosition(&state, force: true)
-            }
+            removeReceivedFiles(&state)
             guard let first = state.segments.first, state.offset < first.size else { return (nil, nil) }
             if state.reader?.number != first.number {
                 if let old = state.reader { close(old.descriptor) }
@@ -176,6 +173,7 @@ final class SpoolBacklog: Backlog {
     func drop(_ batch: ExportBatch) -> Bool {
         change { state in
             state.offset += batch.bytes.count
+            removeReceivedFiles(&state)
             savePosition(&state, force: false)
             return true
         }
@@ -187,6 +185,21 @@ final class SpoolBacklog: Backlog {
     func save() { state.withLock { savePosition(&$0, force: true) } }
 
     // MARK: - Files
+
+    private func removeReceivedFiles(_ state: inout State) {
+        // One file always stays, so that an outdated position never names a new file.
+        if Self.size(state) == 0, state.offset >= Self.receivedSegmentBytes {
+            _ = begin(&state, fullAt: Self.receivedSegmentBytes)
+        }
+        while let first = state.segments.first, state.offset >= first.size, state.segments.count > 1 {
+            // An open file would keep its blocks.
+            if let reader = state.reader.take() { close(reader.descriptor) }
+            unlink(Self.path(directory, first.number))
+            state.segments.removeFirst()
+            state.offset = 0
+            savePosition(&state, force: true)
+        }
+    }
 
     private func savePosition(_ state: inout State, force: Bool) {
         let now = time(nil)
