@@ -98,6 +98,17 @@ import Testing
         #expect(scenario[1].core.bestTransferTarget == 2)
     }
 
+    @Test func aHaltedLeaderAlsoHandsOverToAVoterOnTheWayOut() throws {
+        var scenario = try cluster("voters=1,2,3 join=4")
+        try scenario.play("change 1 learner=4\nquietly\ntick 1\nquietly")
+        try scenario.play("change 1 explicit voter=4 remove=2 remove=3\nquietly")
+        var leader = scenario[1].core
+        leader.report(4, isHalted: true)
+        #expect(leader.bestTransferTarget == nil)
+        leader.halt()
+        #expect(leader.bestTransferTarget == 2)
+    }
+
     @Test func nobodyOnTheWayOutIsATarget() throws {
         var scenario = try cluster("voters=1,2,3 join=4")
         try scenario.play("change 1 learner=4\nquietly\ntick 1\nquietly")

@@ -40,7 +40,8 @@ extension RaftCore {
         var best: Progress?
         for peer in progress where peer.id != id && peer.isRecentlyActive && !peer.isHalted {
             if case .snapshot = peer.state { continue }
-            guard confState.voters.contains(peer.id) else { continue }
+            // A halted leader cannot bring new voters up to date, so it may depend on one that leaves.
+            guard isHalted ? confState.isVoter(peer.id) : confState.voters.contains(peer.id) else { continue }
             if let best, peer.match <= best.match { continue }
             best = peer
         }
