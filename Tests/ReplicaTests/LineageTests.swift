@@ -242,6 +242,21 @@ import Testing
         #expect(replica.serving == .yes)
     }
 
+    /// A forced member gave way to that claim, while this side gave way to the forced member.
+    @Test func afterAChangeOfMembersTheHelloDoesNotKeepClaimingARecentWrite() throws {
+        let cluster = try Cluster.led()
+        let leader = try cluster.replica(1)
+        try cluster.introduceAll()
+        try cluster.pass(ticks: 2)
+        leader.wallClockSecond = 1_800_000_000
+        #expect(try cluster.change(.newLearner(4)).memberIDs != nil)
+        try cluster.pass(ticks: 1)
+        #expect(leader.peerInfo.lineage?.lastWrite?.second == .max)
+        try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 1)
+        #expect(leader.peerInfo.lineage?.lastWrite?.second == 1_800_000_000)
+    }
+
     @Test func aMemberThatCannotApplyACommittedEntryStopsServingAfterOneRequestTimeout() throws {
         let cluster = try Cluster.led()
         cluster.stallDisks(of: [2])

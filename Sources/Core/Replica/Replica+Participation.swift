@@ -148,8 +148,7 @@ extension Replica {
         let connected = raft.confState.members.filter(isConnected)
         let precedence = Precedence(raft, machine, connected: connected)
         let isLeader = precedence.hasLeader && (raft.role == .leader || isSoleVoter)
-        // The first write of a term may be the first that another lineage lacks.
-        if peerInfo.lineage?.lastWrite?.term ?? 0 < machine.lastWrite.term { announceLineage() }
+        if participation.mustAnnounce(machine.lastWrite) { announceLineage() }
         effects.handshakes += participation.review(precedence, isLeader: isLeader, connected: connected, view, now: now)
         // An entry that is not applied yet may be this very command.
         if let view, isLeader, hasAppliedInTerm, machine.appliedIndex == raft.lastIndex, mayUse(.version07) {

@@ -221,9 +221,13 @@ def test_the_leader_of_a_side_that_has_conceded_does_not_prevent_a_force(tmp_pat
 def test_a_forced_copy_of_a_removed_member_with_another_token_does_not_stop_the_cluster(tmp_path):
     site = Site(tmp_path, is_managed=False)
     ids = site.form(3)
-    with site[1].client() as client:
-        force_after_a_missed_write(site, "--force-new-cluster", "--initial-cluster-token", "staging",
-                                   meanwhile=lambda: until(lambda: client.call("Cluster.MemberRemove", ID=ids["m1"])))
+
+    def remove():
+        with site[1].client() as client:
+            until(lambda: client.call("Cluster.MemberRemove", ID=ids["m1"]))
+        time.sleep(3)  # Members dial a removed one for two more seconds, and do not report when they stop.
+
+    force_after_a_missed_write(site, "--force-new-cluster", "--initial-cluster-token", "staging", meanwhile=remove)
     never(lambda: site[1].serving_state() == "other_history", 8)
     assert alarms(site[1]) == set()
 

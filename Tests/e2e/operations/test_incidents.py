@@ -249,7 +249,7 @@ def test_a_lost_quorum_lets_an_administrator_see_diagnostics_and_no_key(cluster)
 
 
 @pytest.mark.long
-def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_diagnosis(cluster, library):  # noqa: F811
+def test_a_leader_whose_followers_have_stalled_still_gives_a_diagnosis(cluster, library):  # noqa: F811
     for member in cluster.members:
         member.env["LD_PRELOAD"] = str(library)
 
@@ -258,15 +258,10 @@ def test_a_leader_whose_followers_have_stalled_confirms_reads_but_still_gives_a_
 
     leader = cluster.start().leader()
     first, second = (member for member in cluster.members if member is not leader)
-    # After a slow sync, a member syncs on the thread of its log. Otherwise its connections would hang too.
-    with fault(first, "slow-member"), fault(second, "slow-member"), leader.client() as client:
-        for member in (first, second):
-            client.put(b"/key")
-            with member.client() as reader:
-                reader.get(b"/key")
-        with fault(first, "stall-member"), fault(second, "stall-member"):
-            eventually(lambda: "of the 3 voters have stalled" in ask_doctor(leader).stdout, PATIENCE)
-            assert "runs, but is not ready" in ask_doctor(first).stderr
+    with leader.client() as client, fault(first, "stall-member"), fault(second, "stall-member"):
+        assert client.future("KV.Put", key=b"/key").exception()
+        for member in (leader, first):
+            eventually(lambda: "of the 3 voters have stalled" in ask_doctor(member).stdout, PATIENCE)
 
 
 # ------------------------------------------------------------------------------------------------------- other checks

@@ -101,6 +101,13 @@ struct Participation {
         return announce { $0.precedence = side }
     }
 
+    /// Whether the Hello needs this write. The first one of a term may be the first that another lineage lacks. And a Hello must
+    /// not claim a later write than its member has, or both sides would concede. A change of members has no time, and would.
+    func mustAnnounce(_ write: ClientWrite) -> Bool {
+        let announced = peerInfo.lineage?.lastWrite ?? ClientWrite()
+        return announced.term < write.term || (announced.index < write.index && announced.second > write.second)
+    }
+
     /// - Returns: whether the advice has changed.
     mutating func advise(_ text: String?) -> Bool { exchange(&advice, with: text) != text }
 
