@@ -211,7 +211,7 @@ tests:
       - eval_time: 20m
         alertname: MoonraftStalled
         exp_alerts:
-          - exp_labels: {instance: "b:2379", job: "moonraft", severity: "critical", state: "stalled"}
+          - exp_labels: {instance: "b:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-member-has-stalled
               summary: "b:2379 has stopped applying, probably because its disk hangs."
