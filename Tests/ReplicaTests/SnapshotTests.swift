@@ -11,8 +11,8 @@ import Testing
 
 @Suite struct SnapshotTests {
     /// A cluster whose member 3 lags so far that it needs a snapshot.
-    private func lagging(_ body: (Cluster) throws -> Void) throws -> Cluster {
-        let cluster = Cluster()
+    private func lagging(voters: Int = 3, _ body: (Cluster) throws -> Void) throws -> Cluster {
+        let cluster = Cluster(voters)
         cluster.configure = { options in
             options.raft.maxRetainedEntries = 2
             options.raft.maxCatchUpEntries = 2
@@ -85,6 +85,24 @@ import Testing
         try cluster.pass(ticks: 3)
         #expect(try cluster.put("last", by: 3).wasApplied)
         #expect(try cluster.version(of: "k0", at: 3) == 1)
+    }
+
+    @Test(arguments: [(3, [2], false), (5, [4], false), (5, [4, 5], true)] as [(Int, [MemberID], Bool)])
+    func failingSnapshotsEndALeadershipOnlyIfTheQuorumNeedsThemAndASuccessorExists(
+        voters: Int, unreachable: [MemberID], handsOver: Bool
+    ) throws {
+        let cluster = try lagging(voters: voters) { cluster in
+            cluster.passes = { $0.to != 3 }
+            for number in 0..<20 { try cluster.put("k\(number)", by: 1) }
+            try cluster.pass(ticks: 3)
+        }
+        cluster.passes = { message in !unreachable.contains { Set([message.from, message.to]) == [1, $0] } }
+        let ticks = try cluster.ticks(atMost: 80) {
+            _ = try cluster.failSnapshots()
+            return try cluster.replica(1).role != .leader
+        }
+        #expect((ticks != nil) == handsOver)
+        if handsOver { #expect(try cluster.put("a", by: 2).wasApplied) }
     }
 
     /// A failed transfer is repeated after a wait, which doubles up to a limit. After a success the waits start

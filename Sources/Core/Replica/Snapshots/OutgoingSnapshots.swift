@@ -4,6 +4,9 @@ import MoonraftRaftCore
 /// The snapshots that a leader sends: what waits for a commit, when a failed transfer is repeated, and how fast
 /// the transfers run.
 struct OutgoingSnapshots {
+    /// For this many election timeouts, a leader repeats the transfers that its quorum waits for.
+    private static let maxFailingTimeouts = 5
+
     /// Snapshots that wait until the backend holds everything applied.
     private var queued: [SnapshotRequest] = []
     private var retries = SnapshotRetries()
@@ -12,9 +15,11 @@ struct OutgoingSnapshots {
     private var pace = SnapshotPace()
     /// The waits before a failed transfer is repeated.
     private let retryBackoff: Backoff
+    private let maxFailingTime: Duration
 
     init(_ configuration: ReplicaConfiguration) {
         retryBackoff = Backoff(first: configuration.firstSnapshotRetry, max: configuration.maxSnapshotRetry)
+        maxFailingTime = configuration.electionTimeout * Self.maxFailingTimeouts
     }
 
     var hasQueued: Bool { !queued.isEmpty }
@@ -31,6 +36,16 @@ struct OutgoingSnapshots {
     /// - Parameter reusedBytes: set for a transfer that the next one can continue.
     mutating func failed(to peer: MemberID, reusedBytes: UInt64?, now: Instant) {
         retries.failed(peer, reusedBytes: reusedBytes, now: now, backoff: retryBackoff)
+    }
+
+    /// The member that should lead instead, if this leader commits nothing because its transfers keep failing. Their
+    /// receivers acknowledge heartbeats, so check-quorum does not end this. A successor may reach other voters.
+    func successor(_ raft: borrowing RaftCore, _ liveness: PeerLiveness) -> MemberID? {
+        let awaited = raft.awaitedSnapshots(isWorking: liveness.isConnected)
+        guard !awaited.isEmpty, awaited.allSatisfy({ retries.failingTime(of: $0) >= maxFailingTime }) else {
+            return nil
+        }
+        return raft.bestTransferTarget
     }
 
     /// The peer is reachable again, so the next attempt will probably succeed.

@@ -11,6 +11,9 @@ struct SnapshotRetries {
         let peer: MemberID
         /// The waits after failures in a row.
         var backoff: Backoff
+        /// The first and the last of the failures in a row that made no progress.
+        var firstFailure: Instant
+        var lastFailure: Instant
         /// Nil once Raft has been notified.
         var retryAt: Instant?
         /// What the last interrupted transfer took over from earlier ones.
@@ -28,19 +31,26 @@ struct SnapshotRetries {
         if let known = failed.firstIndex(where: { $0.peer == peer }) {
             position = known
         } else {
-            failed.append(Failed(peer: peer, backoff: backoff))
+            failed.append(Failed(peer: peer, backoff: backoff, firstFailure: now, lastFailure: now))
             position = failed.count - 1
         }
+        failed[position].lastFailure = now
         if let reusedBytes {
             let before = failed[position].reusedBytes
             failed[position].reusedBytes = reusedBytes
             if before.map({ reusedBytes > $0 }) ?? true {
                 failed[position].backoff.reset()
+                failed[position].firstFailure = now
                 failed[position].retryAt = now
                 return
             }
         }
         failed[position].retryAt = now + failed[position].backoff.next()
+    }
+
+    /// For how long the transfers to this member have failed without progress.
+    func failingTime(of peer: MemberID) -> Duration {
+        failed.first { $0.peer == peer }.map { $0.lastFailure - $0.firstFailure } ?? .zero
     }
 
     /// Ends the current wait for this member, if there is one.
