@@ -18,6 +18,7 @@ final class RecordingInbox: PeerInbox {
         var signsOfLife: [MemberID] = []
         var reachable: [MemberID] = []
         var unreachable: [MemberID] = []
+        var measured: [MemberID] = []
         var snapshots: [(Message, String, MemberID)] = []
         /// The peers that have said that this member was removed.
         var removal: [MemberID] { hellos.filter { $0.rejection == .removed }.map(\.peer) }
@@ -51,6 +52,7 @@ final class RecordingInbox: PeerInbox {
     }
     func peerReachable(_ id: MemberID) { seen.withLockedValue { $0.reachable.append(id) } }
     func peerUnreachable(_ id: MemberID) { seen.withLockedValue { $0.unreachable.append(id) } }
+    func roundTripMeasured(to id: MemberID, _ time: Duration) { seen.withLockedValue { $0.measured.append(id) } }
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
     func snapshotSaved(took: Duration, syncTime: Duration) {}
     func snapshotArrived(_ message: Message, file: String, from: MemberID) {

@@ -39,6 +39,7 @@ private final class Host: PeerInbox {
     func received(_ messages: [PeerMessage], from: MemberID) {}
     func receiving(from id: MemberID) {}
     func peerUnreachable(_ id: MemberID) {}
+    func roundTripMeasured(to id: MemberID, _ time: Duration) {}
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
     func snapshotSaved(took: Duration, syncTime: Duration) {}
     func snapshotArrived(_ message: Message, file: String, from: MemberID) {}

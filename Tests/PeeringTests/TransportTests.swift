@@ -73,6 +73,7 @@ import Testing
         let (one, two) = try pair()
         defer { one.close(); two.close() }
         #expect(eventually { (one.counters(2)?.roundTrip.snapshot.counts.reduce(0, +) ?? 0) >= 2 })
+        #expect(eventually { one.inbox.now.measured.starts(with: [2, 2]) })
         #expect(one.counters(2)?[.isActive] == 1)
     }
 

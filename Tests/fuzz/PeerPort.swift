@@ -64,6 +64,7 @@ private final class AgreeingInbox: PeerInbox {
     func peerReachable(_ id: MemberID) {}
     func receiving(from id: MemberID) {}
     func peerUnreachable(_ id: MemberID) {}
+    func roundTripMeasured(to id: MemberID, _ time: Duration) {}
     func receivedHello(_ peer: PeerIdentity) {}
     func report(_ event: NodeLogEvent) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}

@@ -140,6 +140,7 @@ package final class Replica {
             if peer == raft.leader, let heard = liveness.lastHeard(from: peer) { leadership.heardAt = heard }
             liveness.disconnected(peer)
             raft.reportUnreachable(peer)
+        case .roundTripMeasured(let peer, let time): liveness.measured(roundTrip: time, to: peer)
         case .persisted(let sequence): persisted(sequence)
         case .backendCommitted(let pending): backendCommitted(pending, now: now)
         case .diskMeasured(let room): effects.logEvents += backend.disk.measured(room)

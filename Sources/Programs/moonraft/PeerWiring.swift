@@ -157,6 +157,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func introduced(_ hello: PeerHello) { node.receivedHello(hello) }
 
     // The transport logs connections itself.
+    func roundTripMeasured(to id: MemberID, _ time: Duration) { node.roundTripMeasured(to: id, time) }
+
     func peerReachable(_ id: MemberID) { node.peerReachable(id) }
 
     func peerUnreachable(_ id: MemberID) { node.peerUnreachable(id) }

@@ -190,6 +190,7 @@ private final class LookupsOnly: PeerInbox {
     func introduced(_ hello: PeerHello) {}
     func peerReachable(_ id: MemberID) {}
     func peerUnreachable(_ id: MemberID) {}
+    func roundTripMeasured(to id: MemberID, _ time: Duration) {}
     func verifySnapshot(_ message: Message, file: String) -> String? { "this process is not a member" }
     func snapshotSaved(took: Duration, syncTime: Duration) {}
     func snapshotArrived(_ message: Message, file: String, from: MemberID) {}

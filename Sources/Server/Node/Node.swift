@@ -282,6 +282,11 @@ package final class Node: Sendable {
     /// A process asks to become a member. If the mailbox is full, the request is dropped; the process repeats it.
     package func received(_ request: JoinRequest) { _ = mailbox.offer(.joinRequest(request)) }
 
+    /// If the mailbox is full, the measurement is dropped; the next one follows soon.
+    package func roundTripMeasured(to id: MemberID, _ time: Duration) {
+        _ = mailbox.offer(.roundTripMeasured(id, time))
+    }
+
     /// A peer can be reached again.
     package func peerReachable(_ id: MemberID) { mailbox.post(.reachable(id)) }
 

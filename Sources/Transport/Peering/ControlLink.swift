@@ -126,6 +126,7 @@ final class ControlLink: PeerConnectionOwner {
             guard let roundTrip = pinger.pong(payload, at: .now()) else { return }
             backoff.reset()
             counters.roundTrip.observe(roundTrip)
+            context.inbox.roundTripMeasured(to: id, roundTrip)
         default: connection.close("unexpected frame of kind \(kind)")
         }
     }

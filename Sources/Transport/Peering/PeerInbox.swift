@@ -22,6 +22,9 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// The last messages are probably lost, and no message gets through until `peerReachable`. This is the initial
     /// state of every member.
     func peerUnreachable(_ id: MemberID)
+    /// A ping has returned that did not wait behind data. Called when a connection opens, then about once per
+    /// `PeerConfiguration.pingInterval`.
+    func roundTripMeasured(to id: MemberID, _ time: Duration)
     /// Returns what is wrong with the file of a snapshot that has arrived; nil when the host may install it. This alone is
     /// called on the transport's disk thread, and may take as long as reading the file.
     func verifySnapshot(_ message: Message, file: String) -> String?

@@ -268,7 +268,11 @@ final class PeerLink: PeerConnectionOwner {
         guard let roundTrip = pinger.pong(payload, at: .now()) else { return }
         context.queues.confirmed(id, bytes: bytesBeforePing)
         // Here a ping also measures the data before it, so the control connection has the better figure.
-        if control?.isOpen != true { counters.roundTrip.observe(roundTrip) }
+        if control?.isOpen != true {
+            counters.roundTrip.observe(roundTrip)
+            let followedData = bytesBeforePing > context.configuration.negligibleBytes
+            if !followedData { context.inbox.roundTripMeasured(to: id, roundTrip) }
+        }
         if needsConfirmation { ping(connection, now: .now()) }
     }
 

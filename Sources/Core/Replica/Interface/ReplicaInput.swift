@@ -52,6 +52,8 @@ package enum ReplicaInput: Sendable {
     case reachable(MemberID)
     /// The connection to a peer failed. The last messages to it are probably lost.
     case unreachable(MemberID)
+    /// A ping to a peer has returned after this time. It may influence speed, but never a response.
+    case roundTripMeasured(MemberID, Duration)
     /// The log is durable up to and including this batch.
     case persisted(sequence: UInt64)
     /// The backend has committed these frozen changes.

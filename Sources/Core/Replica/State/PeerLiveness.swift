@@ -1,11 +1,15 @@
 import MoonraftBase
 import MoonraftRaftCore
 
-/// Which peers the transport can reach, and when each was last heard from. A cluster is small, so arrays are faster than
-/// dictionaries here.
+/// Which peers the transport can reach, how distant they are, and when each was last heard from. A cluster is small, so arrays
+/// are faster than dictionaries here.
 struct PeerLiveness {
+    /// How many round trips to each peer are kept. The transport measures about one in a second.
+    static let roundTripSamples = 8
+
     private var unreachable: [MemberID] = []
     private var heard: [(peer: MemberID, at: Instant)] = []
+    private var roundTrips: [(peer: MemberID, recent: [Duration])] = []
 
     /// A peer counts as connected until the transport reports a failure.
     func isConnected(_ peer: MemberID) -> Bool { !unreachable.contains(peer) }
@@ -26,11 +30,24 @@ struct PeerLiveness {
         }
     }
 
+    /// The shortest of the recent round trips, because load and pauses only ever add to the time that the network needs.
+    /// Nil until a ping has returned on the current connection.
+    func roundTrip(to peer: MemberID) -> Duration? { roundTrips.first { $0.peer == peer }?.recent.min() }
+
+    mutating func measured(roundTrip: Duration, to peer: MemberID) {
+        if let position = roundTrips.firstIndex(where: { $0.peer == peer }) {
+            roundTrips[position].recent = roundTrips[position].recent.suffix(Self.roundTripSamples - 1) + [roundTrip]
+        } else if isConnected(peer) {
+            roundTrips.append((peer, [roundTrip]))
+        }
+    }
+
     mutating func connected(_ peer: MemberID) { unreachable.removeAll { $0 == peer } }
 
     mutating func disconnected(_ peer: MemberID) {
         if isConnected(peer) { unreachable.append(peer) }
         // For membership changes, this peer no longer belongs to the working quorum.
         heard.removeAll { $0.peer == peer }
+        roundTrips.removeAll { $0.peer == peer }
     }
 }
