@@ -32,6 +32,7 @@ import Testing
             (.snapshot(.init(index: 5, term: 6, confState: state)), 8, lists.flatMap { $0 }),
             (.newerTerm, 9, []), (.timeoutNow, 10, []), (.readRequest(id: 5), 11, [5]),
             (.readResponse(id: 5, index: 6), 12, [5, 6]),
+            (.commitOffer(index: 7), 13, [7]),
         ]
         for (body, kind, fields) in cases {
             try expect(.raft(Message(from: 1, to: 2, term: 4, body: body)), kind, [4] + fields)

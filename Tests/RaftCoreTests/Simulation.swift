@@ -206,7 +206,9 @@ struct Simulation {
             if random.chance(perMille: 50) { try restart(target) }
             return
         }
-        hosts[target].core.gathersEntries = (step / 70 + target) % 3 > 0
+        hosts[target].core.policy.gathersEntries = (step / 70 + target) % 3 > 0
+        hosts[target].core.policy.commitOffers = ReplicationPolicy.CommitOffers.allCases[(step / 110 + target) % 3]
+        hosts[target].core.policy.overlapsReadRounds = (step / 90 + target) % 2 == 0
         switch random.below(100) {
         case 0..<25: hosts[target].core.tick()
         case 25..<60: try deliver()

@@ -75,6 +75,8 @@ func trace(_ body: Message.Body) -> String {
         "Read?"
     case .readResponse(_, let index):
         "Read index=\(index)"
+    case .commitOffer(let index):
+        "CommitOffer index=\(index)"
     }
 }
 

@@ -31,6 +31,31 @@ import Testing
         #expect(reads.isRoundDue && reads.queuedCount == 2)
     }
 
+    @Test mutating func overlappingRoundsHaveTheirOwnReadIndexes() {
+        reads.depth = 2
+        read(at: 1)
+        let first = reads.beginRound()
+        read(at: 2)
+        let second = reads.beginRound()
+        reads.confirm(ReadState(context: first, index: 10))
+        #expect(reads.takeReadable(appliedIndex: 10).map(\.since) == [.second(1)])
+        reads.confirm(ReadState(context: second, index: 11))
+        #expect(reads.takeReadable(appliedIndex: 10).isEmpty)
+        #expect(reads.takeReadable(appliedIndex: 11).count == 1)
+    }
+
+    @Test mutating func roundsBeyondTheDepthGrowAndAreLimited() {
+        reads.depth = 4
+        var sizes: [Int] = []
+        for _ in 0..<100 {
+            read(at: 1)
+            guard reads.isRoundDue else { continue }
+            sizes.append(reads.queuedCount)
+            _ = reads.beginRound()
+        }
+        #expect(sizes == [1, 1, 1, 1, 2, 2, 3])
+    }
+
     @Test mutating func reportsAboutAnExpiredRoundDoNotAffectTheNext() {
         read(at: 1)
         let expired = reads.beginRound()

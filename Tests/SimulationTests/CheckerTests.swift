@@ -84,9 +84,9 @@ import Testing
     @Test func anEntryCountedWithoutAMajority() {
         let checker = Checker()
         let joint = ConfState(voters: [1, 2, 3], votersOutgoing: [3, 4, 5])
-        checker.counted(index: 2, term: 2, leader: 1, memberships: [joint]) { [1, 2, 4, 5].contains($0) }
+        checker.counted(index: 2, term: 2, by: 1, memberships: [joint]) { [1, 2, 4, 5].contains($0) }
         #expect(checker.failure == nil)
-        checker.counted(index: 2, term: 2, leader: 1, memberships: [joint]) { [1, 2, 3].contains($0) }
+        checker.counted(index: 2, term: 2, by: 1, memberships: [joint]) { [1, 2, 3].contains($0) }
         #expect(checker.failure?.contains("no majority") == true)
     }
 

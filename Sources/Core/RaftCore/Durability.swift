@@ -33,6 +33,8 @@ struct Durability: Sendable {
     private(set) var isBatchRequired = false
     /// Whether the host has reported that its disk does not respond.
     var isStalled = false
+    /// The highest commit offer of this term's leader. It takes effect as far as the log is durable.
+    var commitOffer: LogIndex = 0
 
     private var handedOut: UInt64 = 0
     private var acknowledged: UInt64 = 0

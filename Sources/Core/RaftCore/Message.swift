@@ -39,6 +39,8 @@ package struct Message: Sendable, Equatable {
         /// A follower asks the leader for a read index. `id` is the follower's own number.
         case readRequest(id: UInt64)
         case readResponse(id: UInt64, index: LogIndex)
+        /// The leader's entries up to `index` are committed as soon as they are durable at the receiver.
+        case commitOffer(index: LogIndex)
     }
 
     /// The last committed entry that the sender knows. It is sent with votes.

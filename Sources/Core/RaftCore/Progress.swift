@@ -36,6 +36,8 @@ package struct Progress: Sendable {
     private(set) var needsAppend = false
     /// The last commit index that was sent to the member.
     private(set) var sentCommit: LogIndex = 0
+    /// The highest commit offer that was sent to the member.
+    var offeredCommit: LogIndex = 0
     /// The last index of each append in flight. Empty unless in `replicate`.
     private(set) var inflights: Inflights
     /// Whether the member was heard from within the last election timeout.

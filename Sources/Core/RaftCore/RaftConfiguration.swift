@@ -41,7 +41,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// rejected. One batch of any size is accepted when nothing is outstanding.
     package var maxUncommittedBytes: Int = 256 << 20
 
-    /// New entries that a leader batches while earlier ones are not committed (``RaftCore/gathersEntries``). At this
+    /// New entries that a leader batches while earlier ones are not committed (``ReplicationPolicy/gathersEntries``). At this
     /// limit it writes and sends them.
     package var maxGatheredEntries: Int = 256
 

@@ -212,6 +212,7 @@ extension RaftCore {
         postponedCampaign = nil
         transferTarget = nil
         uncommittedBytes = 0
+        durability.commitOffer = 0
         abandonReads()
     }
 

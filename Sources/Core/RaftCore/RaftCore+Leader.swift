@@ -65,7 +65,7 @@ extension RaftCore {
     /// Whether the leader holds back its new entries. This cannot deadlock: the earlier entries belong to this term and
     /// have been handed out, so they commit without the new ones.
     var isGathering: Bool {
-        gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1
+        policy.gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1
             && log.lastIndex - log.handedOutIndex < configuration.maxGatheredEntries
             && !durability.isBatchRequired && transferTarget == nil && hasCommittedInTerm
     }

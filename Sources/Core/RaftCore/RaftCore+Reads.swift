@@ -1,7 +1,9 @@
 // Linearizable reads without log entries (thesis 6.4).
 //
-// When a read arrives, the leader records its commit index. It must then confirm that it was still the leader at that
-// moment. It numbers its heartbeats in rounds, and a read belongs to the next round that is sent. Once a quorum has
+// When a read arrives, the leader records the highest index that any member may have committed, which includes its commit
+// offers. It must then confirm that it was still the leader at that moment.
+//
+// The leader numbers its heartbeats in rounds, and a read belongs to the next round that is sent. Once a quorum has
 // acknowledged that round or a later one, no other leader can have committed anything before the read arrived. A
 // response names its round and only counts in its own term. A response to an earlier round can therefore never count
 // for a later one, however long it was in flight and whatever numbers the host uses for its requests.
@@ -13,7 +15,7 @@
 //
 // While reads wait for a round, the next round starts only when that one is confirmed or a heartbeat is due. Reads that
 // arrive meanwhile share the next round. Only one such round is therefore in flight at a time, however many reads there
-// are.
+// are. Where members are distant, the host lets rounds overlap instead.
 //
 // Followers ask the leader once for all reads of one `Ready`, with one number. Repeating the request with the same
 // number is harmless, because every response to it contains an index that was recorded after the reads arrived. For the
@@ -23,9 +25,15 @@
 import MoonraftBase
 
 extension RaftCore {
+    /// The read index for a request that `follower` has sent in this term; nil if that request needs a round.
+    package func readIndex(confirmedBy follower: MemberID) -> LogIndex? {
+        hasCommittedInTerm && isQuorum(with: follower) ? maxCommitIndex : nil
+    }
+
     /// Requests an index for a linearizable read. A read that is served after this index has been applied sees every
     /// write that was acknowledged before this call. The response comes in `Ready.readStates`. If the leader changes,
-    /// the context comes back in `Ready.abandonedReads`.
+    /// the context comes back in `Ready.abandonedReads`. The index need not be committed yet, and the log of the next
+    /// leader may never reach it.
     ///
     /// This depends only on the leader's authority, never on a clock.
     package mutating func readIndex(context: UInt64) throws(ReadIndexError) {
@@ -142,10 +150,10 @@ extension RaftCore {
             reads.deferred.append(read)
             return
         }
-        if let origin, isQuorum(with: origin) {
-            return sendNow(.readResponse(id: context, index: commitIndex), to: origin, term: term)
+        if let origin, let index = readIndex(confirmedBy: origin) {
+            return sendNow(.readResponse(id: context, index: index), to: origin, term: term)
         }
-        read.index = commitIndex
+        read.index = maxCommitIndex
         read.round = reads.joinRound()
         reads.pending.append(read)
         outbox.isReplicationDue = true

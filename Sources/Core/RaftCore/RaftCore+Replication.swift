@@ -25,7 +25,7 @@ extension RaftCore {
 
     /// Creates the heartbeats and appends that are due.
     mutating func replicate() {
-        let round = reads.closeRound()
+        let round = reads.closeRound(mayOverlap: policy.overlapsReadRounds)
         // Members that have the same next index get the same array, so the entries are copied only once.
         var shared = SharedEntries()
         for position in progress.indices where progress[position].id != id {
@@ -38,6 +38,7 @@ extension RaftCore {
             }
             sendAppends(at: position, shared: &shared)
             announceCommit(at: position)
+            if policy.commitOffers != .off { offerCommit(at: position) }
         }
     }
 

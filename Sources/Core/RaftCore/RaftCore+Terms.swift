@@ -34,7 +34,7 @@ extension RaftCore {
                 (1...maxIndex).contains(metadata.index)
                 && (1...message.term).contains(metadata.term)
                 && metadata.confState.isWellFormed && !metadata.confState.voters.isEmpty
-        case .readResponse(_, let index):
+        case .readResponse(_, let index), .commitOffer(let index):
             isSound = index <= maxIndex
         case .heartbeatResponse, .newerTerm, .timeoutNow, .readRequest:
             isSound = true
@@ -64,7 +64,7 @@ extension RaftCore {
         case .append, .heartbeat, .snapshot:
             becomeFollower(term: message.term, leader: message.from)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
-            .readRequest, .readResponse:
+            .readRequest, .readResponse, .commitOffer:
             // Only members may send these messages. A removed member may have a higher term, which must not depose
             // the leader.
             guard position(of: message.from) != nil else { return false }
@@ -87,7 +87,7 @@ extension RaftCore {
                 isPreVote: request.isPreVote, isGranted: false, known: commitPoint)
             sendWhenDurable(.voteResponse(rejection), to: message.from, term: term)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
-            .readRequest, .readResponse:
+            .readRequest, .readResponse, .commitOffer:
             break
         }
     }

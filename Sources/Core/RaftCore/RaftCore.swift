@@ -96,9 +96,7 @@ package struct RaftCore: Sendable {
     package internal(set) var progress: [Progress] = []
     package internal(set) var transferTarget: MemberID?
     package internal(set) var uncommittedBytes = 0
-    /// Whether new entries wait until the earlier ones are committed. They then share one message to each member and
-    /// one sync there, but take up to one commit longer. The host may change it at any time.
-    package var gathersEntries = false
+    package var policy = ReplicationPolicy()
 
     var reads: ReadRequests
     var durability = Durability()
@@ -214,6 +212,8 @@ package struct RaftCore: Sendable {
             try handleReadRequest(id: id, from: from)
         case .readResponse(let id, let index):
             try handleReadResponse(id: id, index: index)
+        case .commitOffer(let index):
+            acceptCommitOffer(index: index, from: from)
         case .newerTerm:
             break
         }
@@ -235,6 +235,9 @@ package struct RaftCore: Sendable {
         if role == .leader {
             updateOwnProgress()
             advanceCommit()
+            if policy.commitOffers == .completingQuorum { outbox.isReplicationDue = true }
+        } else {
+            commitOfferedEntries()
         }
         for message in durability.release() {
             if message.to == configuration.id {

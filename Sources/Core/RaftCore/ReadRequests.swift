@@ -46,9 +46,9 @@ struct ReadRequests: Sendable {
 
     /// Starts the next round if it is due and returns its number; otherwise returns nil. Responses to the current round
     /// lead back here, so a postponed round is not forgotten.
-    mutating func closeRound() -> UInt64? {
+    mutating func closeRound(mayOverlap: Bool) -> UInt64? {
         let isUnderWay = pending.first.map { $0.round <= round } ?? false
-        guard isHeartbeatDue || (isRoundDue && !isUnderWay) else { return nil }
+        guard isHeartbeatDue || (isRoundDue && (mayOverlap || !isUnderWay)) else { return nil }
         isRoundDue = false
         isHeartbeatDue = false
         round += 1

@@ -40,9 +40,9 @@ extension Replica {
                 return reject(request, .unhealthyCluster)
             }
             changeMembership(changes.changes, origin(), since: now)
-        case .renewLease(let id): ask(.renew(id, origin()), since: now)
+        case .renewLease(let id): serve(.renew(id, origin()), of: request.from, now: now)
         case .leaseTimeToLive(let id, let withKeys):
-            ask(.timeToLive(id, withKeys: withKeys, origin()), since: now)
+            serve(.timeToLive(id, withKeys: withKeys, origin()), of: request.from, now: now)
         }
     }
 

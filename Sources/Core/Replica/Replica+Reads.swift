@@ -18,6 +18,16 @@ extension Replica {
         reads.enqueue(ConfirmableRequest(.read(waiter), since: now))
     }
 
+    func adaptToDistance(_ now: Instant) {
+        let voters = raft.confState.voters
+        let pipelining = Pipelining(
+            roundTrips: voters.compactMap(liveness.roundTrip), voters: voters.count,
+            commitTime: leaderState.pace.commitTime(now: now))
+        reads.depth = pipelining.readDepth
+        raft.policy.overlapsReadRounds = pipelining.readDepth > 1
+        raft.policy.commitOffers = machine.featureLevel >= .version07 ? pipelining.commitOffers : .off
+    }
+
     /// Starts one confirmation for all collected requests.
     func confirm(now: Instant) {
         let context = reads.beginRound()
@@ -37,7 +47,7 @@ extension Replica {
         }
     }
 
-    private func park(_ item: ConfirmableRequest) {
+    func park(_ item: ConfirmableRequest) {
         switch item.kind {
         case .read(let waiter): proposals.park(.read(waiter, since: item.since))
         case .query(let query) where query.isLocal: proposals.park(.query(query, since: item.since))
@@ -87,6 +97,17 @@ extension Replica {
             case .timeToLive(let id, let withKeys, _): .leaseTimeToLive(id, withKeys: withKeys)
             }
         forward(body, as: .query(query, since: since))
+    }
+
+    /// Serves a query that a follower has sent in this term. If the two are a quorum, the query confirms itself.
+    func serve(_ query: LeaderQuery, of follower: MemberID, now: Instant) {
+        guard hasAppliedInTerm, var index = raft.readIndex(confirmedBy: follower) else { return ask(query, since: now) }
+        if case .renew(let id, _) = query, machine.isGranted(lease: id), !leaderState.hasPendingRevocation(raft) {
+            // Offered entries take another round trip to commit here, and none of them can end this lease.
+            index = raft.commitIndex
+        }
+        if index <= machine.appliedIndex { return confirmed(query, since: now, now: now) }
+        reads.enqueue(ConfirmableRequest(.query(query), since: now), confirmedAt: index)
     }
 
     private func confirmed(_ query: LeaderQuery, since: Instant, now: Instant) {

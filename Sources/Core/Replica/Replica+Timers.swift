@@ -31,6 +31,7 @@ extension Replica {
         effects.handshakes += participation.dropPeers(below: machine.featureLevel)
         membership.management.tick(commitIndex: raft.commitIndex, now: now)
         followStops()
+        adaptToDistance(now)
         advanceSnapshots(now)
         checkIntegrity(now)
         expire(now)

@@ -103,6 +103,8 @@ package final class Replica {
             statistics.proposedBytes &+= UInt64(proposal.entry.count)
             proposals.enqueue(QueuedProposal(proposal: proposal, since: now))
         case .read(let waiter): read(waiter, now: now)
+        case .isUpToDateLeader(let waiter):
+            respond(waiter, .success(role == .leader && hasAppliedInTerm && raft.appliedIndex == commitIndex))
         case .leaseRenew(let id, let waiter):
             ask(.renew(id, .local(waiter)), since: now)
         case .leaseTimeToLive(let id, let withKeys, let waiter):
@@ -215,7 +217,7 @@ package final class Replica {
         if proposals.hasQueued { propose(now: now) }
         if reads.isRoundDue { confirm(now: now) }
         if membership.hasChanges { proposeChanges() }
-        raft.gathersEntries = leaderState.pace.isQuick(
+        raft.policy.gathersEntries = leaderState.pace.isQuick(
             commit: raft.commitIndex, limit: configuration.quickCommitTime, now: now)
         if raft.hasReady { takeReady(now: now) }
         while backend.hasJobs, let job = nextBackendJob { begin(job, now: now) }
@@ -254,9 +256,10 @@ package final class Replica {
         }
         if !ready.committed.isEmpty { apply(ready.committed, now: now) }
         for context in ready.abandonedReads { abandon(context) }
-        if raft.leader != nil, proposals.hasParked { leaderFound(now: now) }
         for state in ready.readStates { reads.confirm(state) }
-        if reads.isRoundConfirmed { serveReads(now: now) }
+        if ready.softState != nil { reads.takeWaiting(beyond: raft.commitIndex).forEach(park) }
+        if raft.leader != nil, proposals.hasParked { leaderFound(now: now) }
+        if reads.hasConfirmed { serveReads(now: now) }
     }
 
     private func roleChanged(_ soft: SoftState, now: Instant) {

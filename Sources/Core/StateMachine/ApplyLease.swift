@@ -86,6 +86,8 @@ extension StateMachine {
         lessor.renew(id, now: now)
     }
 
+    package func isGranted(lease id: Int64) -> Bool { lessor.contains(id) }
+
     /// Nil when the lease does not exist.
     package func leaseTimeToLive(_ id: Int64, now: LeaseTime, withKeys: Bool) -> LeaseStatus? {
         lessor.status(id, now: now, withKeys: withKeys)

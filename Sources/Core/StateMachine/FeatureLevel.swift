@@ -19,7 +19,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// can have compressed records. Entries can have a time.
     case version06 = 33
     /// The entry that begins a restored lineage names its revision. The alarm `dispute` exists.
-    /// A lineage records its concession.
+    /// A lineage records its concession. Leaders send commit offers.
     case version07 = 34
 
     package static let oldest = allCases[0]

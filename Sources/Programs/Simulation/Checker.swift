@@ -22,6 +22,8 @@ final class Checker {
     private var known: [Position: Known] = [:]
     /// The committed entries from `firstCommitted` on. None of them may ever change.
     private var committed: [Committed] = []
+    /// The membership with which the leader of each term has made its last commit offer.
+    private var offers: [Term: ConfState] = [:]
     static let firstCommitted: LogIndex = 2
     /// The log index of each committed operation.
     private var placed: [UInt64: LogIndex] = [:]
@@ -198,8 +200,8 @@ final class Checker {
     /// Checks state machine safety (thesis 3.6): when one member treats an entry as committed, no member may ever
     /// see another entry at its index.
     ///
-    /// - Parameter mayExtend: whether the member is the leader, or was when the turn began. Other members learn commits
-    ///   from a leader.
+    /// - Parameter mayExtend: whether the member has taken an offer, is the leader, or was when the turn began. Other
+    ///   members learn commits from a leader.
     func committed(
         through index: LogIndex, after before: LogIndex, by member: MemberID, log: LogMirror,
         mayExtend: Bool = true
@@ -245,7 +247,7 @@ final class Checker {
 
     /// Checks an entry that its own leader counts as committed: a majority must have it durably.
     func counted(
-        index: LogIndex, term: Term, leader: MemberID, memberships: [ConfState],
+        index: LogIndex, term: Term, by member: MemberID, memberships: [ConfState],
         holds: (MemberID) -> Bool
     ) {
         func isMajority(_ voters: [MemberID]) -> Bool {
@@ -256,8 +258,21 @@ final class Checker {
         }
         require(
             isHeld,
-            "leader \(leader) commits entry \(index) of term \(term), which no majority of "
+            "member \(member) commits entry \(index) of term \(term), which no majority of "
                 + "\(memberships.map(\.voters)) holds durably")
+    }
+
+    func noteOffers(in messages: [PeerMessage], of sender: Replica) {
+        for case .raft(let message) in messages {
+            if case .commitOffer = message.body { offers[message.term] = sender.raft.confState }
+        }
+    }
+
+    /// Whether a follower is the first to commit this entry, and may be so. Then the leader's rule applies to it.
+    func tookOffer(index: LogIndex, term: Term, by member: MemberID, holds: (MemberID) -> Bool) -> Bool {
+        guard index > committedIndex, let membership = offers[term] else { return false }
+        counted(index: index, term: term, by: member, memberships: [membership], holds: holds)
+        return true
     }
 
     // MARK: Applying

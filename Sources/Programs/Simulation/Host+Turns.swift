@@ -136,6 +136,7 @@ extension Simulation {
             member.isDamaged = false
         }
         guard strict != nil else { return }
+        checker.noteOffers(in: effects.messages, of: replica)
         let commit = min(replica.commitIndex, member.mirror.lastIndex)
         if commit != process.commitIndex {
             if replica.role == .leader, process.leadsTerm == replica.term, commit > process.commitIndex {
@@ -144,13 +145,20 @@ extension Simulation {
                     "leader \(member.id) of term \(replica.term) commits entry \(commit) of term "
                         + "\(member.mirror.term(at: commit) ?? 0) by counting")
                 checker.counted(
-                    index: commit, term: replica.term, leader: member.id,
+                    index: commit, term: replica.term, by: member.id,
                     memberships: [process.confState, replica.raft.confState]
                 ) { holds($0, index: commit, term: replica.term) }
             }
+            var mayExtend = replica.role == .leader || process.leadsTerm > 0
+            if !mayExtend, let term = member.mirror.term(at: commit) {
+                mayExtend = checker.tookOffer(index: commit, term: term, by: member.id) {
+                    holds($0, index: commit, term: term)
+                }
+                if mayExtend { marks.add(.followerCommitsFirst) }
+            }
             checker.committed(
                 through: max(commit, min(process.commitIndex, replica.commitIndex)), after: process.commitIndex,
-                by: member.id, log: member.mirror, mayExtend: replica.role == .leader || process.leadsTerm > 0)
+                by: member.id, log: member.mirror, mayExtend: mayExtend)
             process.commitIndex = max(commit, process.commitIndex)
         }
         process.leadsTerm = replica.role == .leader ? replica.term : 0

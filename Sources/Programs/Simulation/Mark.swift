@@ -10,6 +10,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Consensus and repair.
     case jointMembership, snapshotInstalled, snapshotUnused, tornWriteCut, logRepaired, logRepairWaits, databaseRepaired
     case haltedMemberLeads, haltedMemberFollowsChange, stalledLeaderResigns, stalled, lostQuorum
+    case followerCommitsFirst
     // Data directories.
     case toldOfRemoval, removedByDivergedPeer, emptiedDirectory, outdatedDirectory, outgrownDirectory, clonedDirectory
     case stoppedBeforeJoining, emptyCopyDiscarded, earlierCopyReplaced, bothCopiesKept

@@ -358,6 +358,10 @@ package final class Node: Sendable {
         turns.offer(.read(waiter), scheduler)
     }
 
+    package func isUpToDateLeader(_ waiter: any ResponseWaiter<Bool>, _ scheduler: (any TurnScheduler)?) -> Bool {
+        turns.offer(.isUpToDateLeader(waiter), scheduler)
+    }
+
     package func leaseRenew(
         _ id: Int64, _ waiter: any ResponseWaiter<Int64?>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {

@@ -186,7 +186,7 @@ extension PeerMessage {
         if case .response(let response) = self, case .leaseRenewed = response.body { return true }
         guard case .raft(let message) = self else { return false }
         switch message.body {
-        case .append, .snapshot, .timeoutNow: return false
+        case .append, .snapshot, .timeoutNow, .commitOffer: return false
         case .heartbeat, .heartbeatResponse, .appendResponse, .voteRequest, .voteResponse, .newerTerm, .readRequest,
             .readResponse:
             return true

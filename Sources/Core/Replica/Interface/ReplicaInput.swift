@@ -10,6 +10,8 @@ package enum ReplicaInput: Sendable {
     case propose(Proposal)
     /// Responds with the term once a linearizable read may be served from the store.
     case read(any ResponseWaiter<Term>)
+    /// Asks whether this member leads and has applied all that it has committed.
+    case isUpToDateLeader(any ResponseWaiter<Bool>)
     /// Responds with the new time to live in seconds, or with nil if the lease does not exist.
     case leaseRenew(Int64, any ResponseWaiter<Int64?>)
     case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter<LeaseStatus?>)

@@ -25,6 +25,7 @@
 //   10 timeout now
 //   11 read request       n id
 //   12 read response      n id, n index
+//   13 commit offer       n index; from feature level 0.7 on
 //
 //   Requests begin with n term, n run, n number:
 //   16 propose            data*
@@ -136,7 +137,7 @@ extension PeerMessage {
 
     enum Kind: UInt8 {
         case voteRequest = 1, voteResponse, append, appendAccepted, appendRejected, heartbeat
-        case heartbeatResponse, snapshot, newerTerm, timeoutNow, readRequest, readResponse
+        case heartbeatResponse, snapshot, newerTerm, timeoutNow, readRequest, readResponse, commitOffer
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
         case rejected = 24, leaseRenewed, leaseStatus
         case diverged = 42, repairRequest
@@ -146,7 +147,7 @@ extension PeerMessage {
         var family: Family {
             switch self {
             case .voteRequest, .voteResponse, .append, .appendAccepted, .appendRejected, .heartbeat,
-                .heartbeatResponse, .snapshot, .newerTerm, .timeoutNow, .readRequest, .readResponse:
+                .heartbeatResponse, .snapshot, .newerTerm, .timeoutNow, .readRequest, .readResponse, .commitOffer:
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
@@ -173,6 +174,7 @@ extension PeerMessage {
             case .timeoutNow: .timeoutNow
             case .readRequest: .readRequest
             case .readResponse: .readResponse
+            case .commitOffer: .commitOffer
             }
         case .request(let request):
             switch request.body {

@@ -59,6 +59,8 @@ extension PeerMessage {
         case .readResponse(let id, let index):
             writer.varint(id)
             writer.varint(index)
+        case .commitOffer(let index):
+            writer.varint(index)
         }
     }
 
@@ -100,6 +102,8 @@ extension PeerMessage {
             return .readRequest(id: try reader.varint())
         case .readResponse:
             return .readResponse(id: try reader.varint(), index: try reader.varint())
+        case .commitOffer:
+            return .commitOffer(index: try reader.varint())
         default:
             throw .unknownKind(kind.rawValue)
         }

@@ -2,7 +2,7 @@ import MoonraftBase
 import MoonraftRaftCore
 
 /// Measures whether a leader's entries are committed quickly. Only then may new entries wait for earlier ones
-/// (`RaftCore.gathersEntries`). Over a slow network or with slow disks they must be pipelined.
+/// (`ReplicationPolicy.gathersEntries`). Over a slow network or with slow disks they must be pipelined.
 struct CommitPacer {
     /// One quick commit is remembered this long. Under load most commits are slower, and batching helps most there.
     private static let memory: Duration = .seconds(1)
@@ -12,6 +12,11 @@ struct CommitPacer {
     private var quickUntil: Instant = .distantPast
     /// The longest time that a measured entry has taken since ``takeLatency()``.
     private var latency: Duration?
+    /// The time that the last measured entry has taken.
+    private var lastLatency = Duration.zero
+
+    /// How long a commit takes now.
+    func commitTime(now: Instant) -> Duration { max(lastLatency, waited(now: now) ?? .zero) }
 
     mutating func takeLatency() -> Duration? { latency.take() }
 
@@ -26,7 +31,8 @@ struct CommitPacer {
     mutating func isQuick(commit: LogIndex, limit: Duration, now: Instant) -> Bool {
         if let (index, since) = measured, commit >= index {
             if now - since < limit { quickUntil = now + Self.memory }
-            latency = max(latency ?? .zero, now - since)
+            lastLatency = now - since
+            latency = max(latency ?? .zero, lastLatency)
             measured = nil
         }
         return now < quickUntil

@@ -37,6 +37,8 @@ struct LeaderState {
     /// The time of the last entry that this member has given one.
     private var stampedSecond: Int64?
     private var activation: Activation?
+    /// How far the log was searched for revocations of leases, and the last one found.
+    private var revocations: (searched: LogIndex, last: LogIndex) = (0, 0)
 
     init() {}
 
@@ -53,6 +55,17 @@ struct LeaderState {
     mutating func firstEntryApplied(term: Term) {
         precondition(!hasAppliedInTerm, "the leader of term \(term) takes over twice")
         hasAppliedInTerm = true
+    }
+
+    /// Whether an entry that is not applied yet revokes a lease. Each entry is examined at most once.
+    mutating func hasPendingRevocation(_ raft: borrowing RaftCore) -> Bool {
+        for index in stride(from: max(revocations.searched, raft.appliedIndex) + 1, through: raft.lastIndex, by: 1) {
+            if let entry = raft.log.entry(at: index), Command.kind(of: entry.data) == .leaseRevoke {
+                revocations.last = index
+            }
+        }
+        revocations.searched = raft.lastIndex
+        return revocations.last > raft.appliedIndex
     }
 
     /// The leader's state is damaged, so it must not act on it.

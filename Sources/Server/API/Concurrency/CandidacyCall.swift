@@ -8,6 +8,7 @@
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
@@ -201,19 +202,27 @@ final class CandidacyCall: CallHandler, RangeSubscriber {
         }
     }
 
-    /// Checks that the candidate's own key still exists. Its lease may have ended, and a member that lags may not know
-    /// that yet, so this needs a linearizable read.
+    /// The candidate's lease may have ended, and a member that lags may not know that yet, so this needs a linearizable read.
+    /// A leader needs none: a quorum has just confirmed it by committing the deletion.
     private func confirm() {
         queues.subscribers.remove(self)
-        Request(call, path).whenReadable(serializable: false) { [self] in
-            guard call.isOpen, let candidate, let place else { return leave() }
-            let (created, revision) = queues.reads.creation(of: candidate.key)
-            guard created == place.revision else {
-                self.place = nil
-                return call.finish(purpose == .lock ? .mutexExpired : .electionExpired)
-            }
-            respond(revision: purpose == .lock ? revision : headerRevision)
+        let proceed = { [self] (isCurrent: Bool) in
+            Request(call, path).whenReadable(serializable: isCurrent) { [self] in respondIfKeyExists() }
         }
+        if context.isReadable(serializable: false) { return proceed(true) }
+        // The store shows a turn's entries before the status shows its role, so only the replica can tell.
+        let query = PendingQuery<Bool>(loopIndex: context.loop.index) { proceed($0 == .success(true)) }
+        if !context.node.isUpToDateLeader(query, context.turns) { proceed(false) }
+    }
+
+    private func respondIfKeyExists() {
+        guard call.isOpen, let candidate, let place else { return leave() }
+        let (created, revision) = queues.reads.creation(of: candidate.key)
+        guard created == place.revision else {
+            self.place = nil
+            return call.finish(purpose == .lock ? .mutexExpired : .electionExpired)
+        }
+        respond(revision: purpose == .lock ? revision : headerRevision)
     }
 
     private func respond(revision: Int64) {

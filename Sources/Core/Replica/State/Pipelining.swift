@@ -1,0 +1,33 @@
+import MoonraftBase
+import MoonraftRaftCore
+
+/// Decides how many messages a member spends to save round trips. Between close members, the CPU time of these messages
+/// costs more than they save. The measurements affect only speed, so they may be wrong.
+struct Pipelining: Equatable {
+    /// A busy member begins about one read index round in this time.
+    private static let roundInterval = Duration.microseconds(500)
+    private static let maxReadDepth = 32
+    /// The round trip from which a member counts as distant.
+    private static let distance = Duration.milliseconds(1)
+
+    /// See ``ReadIndexQueue/depth``.
+    let readDepth: Int
+    let commitOffers: ReplicationPolicy.CommitOffers
+
+    /// - Parameters:
+    ///   - roundTrips: to the other voters that are connected.
+    ///   - voters: the number of all voters.
+    ///   - commitTime: how long this leader's entries take to commit now.
+    init(roundTrips: [Duration], voters: Int, commitTime: Duration) {
+        let farthest = roundTrips.max() ?? .zero
+        let quorum = roundTrips.sorted().prefix(voters / 2).last ?? .zero
+        readDepth = min(1 + Int(farthest / Self.roundInterval), Self.maxReadDepth)
+        // Reads wait for offered entries. That costs them little only if a commit takes not much longer than their own
+        // round, which is not so with slow disks or full links.
+        if quorum >= Self.distance, commitTime < quorum * 3 / 2 {
+            commitOffers = .completingQuorum
+        } else {
+            commitOffers = farthest >= Self.distance ? .committed : .off
+        }
+    }
+}
