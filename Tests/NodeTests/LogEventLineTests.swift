@@ -46,7 +46,8 @@ import Testing
             (.laterTerm(from: nameless), .info, "b2 reported a later term"),
             (.noMajority(electionTimeout: .nanoseconds(second)), .error, "lost contact to the majority for 1s"),
             (.diskStalled(.nanoseconds(3 * second)), .error, "did not finish a write for 3s"),
-            (.handedOver(to: ann), .info, "handed over to n1"), (.removed, .warning, "removed from the cluster"),
+            (.handedOver(to: ann, .stopping), .info, "handed over to n1, because this member stops"),
+            (.removed, .warning, "removed from the cluster"),
         ]
         for (loss, level, reason) in cases {
             let line = text(LogEventLine(.leaderLost(nameless, term: 2, loss)))

@@ -79,23 +79,23 @@ import Testing
         }
     }
 
-    // MARK: The best target
+    // MARK: The candidates
 
-    @Test func theBestTargetIsAnActiveVoterThatHoldsMost() throws {
+    @Test func theCandidatesAreTheActiveVoters() throws {
         var scenario = try cluster("voters=1,2,3 learners=4 checkquorum=off election=5")
-        #expect(scenario[1].core.bestTransferTarget == 2, "all are level: the lowest id")
-        #expect(scenario[2].core.bestTransferTarget == nil, "a follower does not know")
+        #expect(scenario[1].core.transferCandidates.map(\.id) == [2, 3])
+        #expect(scenario[2].core.transferCandidates.isEmpty, "a follower does not know")
         try scenario.play("propose 1 a\nready 1\ndrop 2\npersist 1\nsettle 1,3,4")
-        #expect(scenario[1].core.bestTransferTarget == 3)
+        #expect(scenario[1].core.transferCandidates.map(\.match) == [2, 3])
         // 3 stops responding; the learner is never a target.
         try scenario.play("cut 3\nquietly")
         for _ in 0..<5 { try scenario.play("tick 1\nquietly") }
         #expect(!scenario[1].core.isRecentlyActive(3))
-        #expect(scenario[1].core.bestTransferTarget == 2)
+        #expect(scenario[1].core.transferCandidates.map(\.id) == [2])
         try scenario.play("cut 2\ntick 1 5")
-        #expect(scenario[1].core.bestTransferTarget == nil)
+        #expect(scenario[1].core.transferCandidates.isEmpty)
         try scenario.play("heal\ntick 1\nquietly")
-        #expect(scenario[1].core.bestTransferTarget == 2)
+        #expect(scenario[1].core.transferCandidates.map(\.id) == [2])
     }
 
     @Test func aHaltedLeaderAlsoHandsOverToAVoterOnTheWayOut() throws {
@@ -104,18 +104,18 @@ import Testing
         try scenario.play("change 1 explicit voter=4 remove=2 remove=3\nquietly")
         var leader = scenario[1].core
         leader.report(4, isHalted: true)
-        #expect(leader.bestTransferTarget == nil)
+        #expect(leader.transferCandidates.isEmpty)
         leader.halt()
-        #expect(leader.bestTransferTarget == 2)
+        #expect(leader.transferCandidates.map(\.id) == [2, 3])
     }
 
     @Test func nobodyOnTheWayOutIsATarget() throws {
         var scenario = try cluster("voters=1,2,3 join=4")
         try scenario.play("change 1 learner=4\nquietly\ntick 1\nquietly")
         try scenario.play("change 1 explicit voter=4 remove=2 remove=3\nquietly\ncut 4")
-        #expect(scenario[1].core.bestTransferTarget == 4)
+        #expect(scenario[1].core.transferCandidates.map(\.id) == [4])
         for _ in 0..<10 { try scenario.play("tick 1\nquietly") }
-        #expect(scenario[1].core.bestTransferTarget == nil)
+        #expect(scenario[1].core.transferCandidates.isEmpty)
     }
 
     // MARK: Who responds

@@ -124,7 +124,7 @@ struct Scenario {
                 network[index].restream(from: hosts[position])
             }
         case "resign":
-            hosts[position].core.resign()
+            hosts[position].core.resign(to: hosts[position].core.transferCandidates.max { $0.match < $1.match }?.id)
         case "compact":
             hosts[position].compact(through: try arguments.first.map(number) ?? .max)
             output.append("first=\(hosts[position].core.log.firstIndex)")

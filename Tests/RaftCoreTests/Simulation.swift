@@ -224,7 +224,7 @@ struct Simulation {
         case 88 where random.chance(perMille: 100): hosts[target].core.campaign()
         case 88 where random.chance(perMille: 200):
             if hosts[target].core.role == .leader { reached.resignations += 1 }
-            hosts[target].core.resign()
+            hosts[target].core.resign(to: hosts[target].core.transferCandidates.max { $0.match < $1.match }?.id)
         case 89..<94: if random.chance(perMille: options.changesPerMille) { change(on: target) }
         default: hosts[target].apply(1 + random.below(3))
         }

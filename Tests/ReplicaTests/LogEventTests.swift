@@ -67,7 +67,7 @@ import Testing
     @Test func handingOverNamesTheSuccessor() throws {
         let cluster = try led()
         try cluster.elect(2)
-        #expect(losses(cluster, at: 1) == [.handedOver(to: name(2))])
+        #expect(losses(cluster, at: 1) == [.handedOver(to: name(2), .requested)])
         for id in cluster.ids { #expect(elected(cluster, at: id) == [name(2)]) }
     }
 

@@ -140,7 +140,7 @@ func wantedMembers(_ size: Int) -> WantedMembers {
         plan.members.remove(at: 2)
         #expect(plan.nextStep == .remove(4, .unwanted(size: 2)))
         plan.members.remove(at: 2)
-        #expect(plan.nextStep == .handOver(to: 1))
+        #expect(plan.nextStep == .handOver(among: [1, 2]))
     }
 
     @Test func shrinkingNeverLeavesMembersWithoutAQuorum() {

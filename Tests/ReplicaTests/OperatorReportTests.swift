@@ -25,13 +25,13 @@ import Testing
     }
 
     private func following(_ leader: MemberID) -> Leadership {
-        var leadership = Leadership(now: .distantPast)
+        var leadership = Leadership(ReplicaConfiguration(), now: .distantPast)
         _ = logEvents(&leadership, leader: leader, term: 2, at: .distantPast)
         return leadership
     }
 
     @Test func anElectionSaysHowLongThereWasNoLeader() {
-        var state = Leadership(now: Instant(nanoseconds: 100))
+        var state = Leadership(ReplicaConfiguration(), now: Instant(nanoseconds: 100))
         #expect(logEvents(&state, leader: nil, term: 1, at: Instant(nanoseconds: 150)).isEmpty)
         #expect(
             logEvents(&state, leader: 2, term: 2, at: Instant(nanoseconds: 400)) == [

@@ -14,6 +14,17 @@ import Testing
         #expect(!liveness.hasHeard(from: 2, within: .seconds(1), now: .second(6)))
     }
 
+    @Test mutating func theRoundTripIsTheShortestRecentOneOfThisConnection() {
+        liveness.measured(roundTrip: .milliseconds(1), to: 2)
+        for _ in 1...PeerLiveness.roundTripSamples {
+            #expect(liveness.roundTrip(to: 2) == .milliseconds(1))
+            liveness.measured(roundTrip: .milliseconds(90), to: 2)
+        }
+        #expect(liveness.roundTrip(to: 2) == .milliseconds(90))
+        liveness.disconnected(2)
+        #expect(liveness.roundTrip(to: 2) == nil)
+    }
+
     @Test mutating func anUnknownSenderIsNotRecorded() {
         liveness.received(from: 9, isMember: false, now: .second(1))
         #expect(liveness.lastHeard(from: 9) == nil)

@@ -236,6 +236,33 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._isDiskFull = newValue}
   }
 
+  /// How well the sender would lead. A time of 0 is unknown.
+  package var leaderPriority: UInt32 {
+    get {_storage._leaderPriority}
+    set {_uniqueStorage()._leaderPriority = newValue}
+  }
+
+  package var syncMicroseconds: UInt32 {
+    get {_storage._syncMicroseconds}
+    set {_uniqueStorage()._syncMicroseconds = newValue}
+  }
+
+  package var quorumRoundTripMicroseconds: UInt32 {
+    get {_storage._quorumRoundTripMicroseconds}
+    set {_uniqueStorage()._quorumRoundTripMicroseconds = newValue}
+  }
+
+  package var reachedVoters: UInt32 {
+    get {_storage._reachedVoters}
+    set {_uniqueStorage()._reachedVoters = newValue}
+  }
+
+  /// The last term whose leader a client of the sender has chosen with MoveLeader.
+  package var manualMoveTerm: UInt64 {
+    get {_storage._manualMoveTerm}
+    set {_uniqueStorage()._manualMoveTerm = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -249,7 +276,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -289,6 +316,11 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _maxFeatureLevel: UInt32 = 0
     var _stoppedVoters: [UInt64] = []
     var _isDiskFull: Bool = false
+    var _leaderPriority: UInt32 = 0
+    var _syncMicroseconds: UInt32 = 0
+    var _quorumRoundTripMicroseconds: UInt32 = 0
+    var _reachedVoters: UInt32 = 0
+    var _manualMoveTerm: UInt64 = 0
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -336,6 +368,11 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _maxFeatureLevel = source._maxFeatureLevel
       _stoppedVoters = source._stoppedVoters
       _isDiskFull = source._isDiskFull
+      _leaderPriority = source._leaderPriority
+      _syncMicroseconds = source._syncMicroseconds
+      _quorumRoundTripMicroseconds = source._quorumRoundTripMicroseconds
+      _reachedVoters = source._reachedVoters
+      _manualMoveTerm = source._manualMoveTerm
     }
   }
 
@@ -391,6 +428,11 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 37: try { try decoder.decodeSingularUInt32Field(value: &_storage._maxFeatureLevel) }()
         case 38: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._stoppedVoters) }()
         case 45: try { try decoder.decodeSingularBoolField(value: &_storage._isDiskFull) }()
+        case 50: try { try decoder.decodeSingularUInt32Field(value: &_storage._leaderPriority) }()
+        case 51: try { try decoder.decodeSingularUInt32Field(value: &_storage._syncMicroseconds) }()
+        case 52: try { try decoder.decodeSingularUInt32Field(value: &_storage._quorumRoundTripMicroseconds) }()
+        case 53: try { try decoder.decodeSingularUInt32Field(value: &_storage._reachedVoters) }()
+        case 54: try { try decoder.decodeSingularUInt64Field(value: &_storage._manualMoveTerm) }()
         default: break
         }
       }
@@ -514,6 +556,21 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if _storage._isDiskFull != false {
         try visitor.visitSingularBoolField(value: _storage._isDiskFull, fieldNumber: 45)
       }
+      if _storage._leaderPriority != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._leaderPriority, fieldNumber: 50)
+      }
+      if _storage._syncMicroseconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._syncMicroseconds, fieldNumber: 51)
+      }
+      if _storage._quorumRoundTripMicroseconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._quorumRoundTripMicroseconds, fieldNumber: 52)
+      }
+      if _storage._reachedVoters != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._reachedVoters, fieldNumber: 53)
+      }
+      if _storage._manualMoveTerm != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._manualMoveTerm, fieldNumber: 54)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -560,6 +617,11 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._maxFeatureLevel != rhs_storage._maxFeatureLevel {return false}
         if _storage._stoppedVoters != rhs_storage._stoppedVoters {return false}
         if _storage._isDiskFull != rhs_storage._isDiskFull {return false}
+        if _storage._leaderPriority != rhs_storage._leaderPriority {return false}
+        if _storage._syncMicroseconds != rhs_storage._syncMicroseconds {return false}
+        if _storage._quorumRoundTripMicroseconds != rhs_storage._quorumRoundTripMicroseconds {return false}
+        if _storage._reachedVoters != rhs_storage._reachedVoters {return false}
+        if _storage._manualMoveTerm != rhs_storage._manualMoveTerm {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -124,6 +124,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// With a size: the members in the order in which the cluster grows, also some beyond the size. Filled by loading.
         package var candidates: [InitialMember] = []
         package var stopWait = Duration.zero
+        package var leaderPriority = ReplicaConfiguration().handOver.priority
         package var awaitsMigration = false
         /// Nil lets the cluster rise to the newest level.
         package var maxFeatureLevel: FeatureLevel?

@@ -27,6 +27,7 @@ extension NodeOptions {
         replica.maxLearners = settings.cluster.maxLearners
         replica.bootstrapWait = settings.cluster.bootstrapWait
         replica.wantedMembers = settings.cluster.wantedMembers
+        replica.handOver.priority = settings.cluster.leaderPriority
         replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
         replica.awaitsMigration = settings.cluster.awaitsMigration
         // With managed membership, only a formation may found a cluster.

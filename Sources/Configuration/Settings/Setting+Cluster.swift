@@ -191,6 +191,12 @@ extension Setting {
             when all members stop, or at a second signal. Kubernetes stops surplus pods before the others learn the \
             new size.
             """),
+        .integer(
+            "cluster.leader-priority", \.cluster.leaderPriority, in: 0...100, unit: "points",
+            """
+            The healthy member with the highest priority leads, unless its disk is clearly slower than another's. Among \
+            equals, disk and distance decide. SIGHUP applies a change in the file.
+            """),
         .string(
             "cluster.max-feature-level", \.cluster.maxFeatureLevelName,
             kind: .choice([NodeConfiguration.Cluster.newestLevelName] + FeatureLevel.allCases.map(\.description)),

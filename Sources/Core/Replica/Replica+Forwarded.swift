@@ -20,11 +20,9 @@ extension Replica {
     /// Starts a new term without an election timeout. If no follower can take over now, the repeated request tries again.
     private func endTerm() {
         if isSoleVoter {
-            raft.resign()
+            raft.resign(to: nil)
             raft.campaign()
-        } else if raft.transferTarget == nil, let target = raft.bestTransferTarget {
-            try? raft.transferLeadership(to: target)
-        } else {
+        } else if !handOver(.tooManyRuns) {
             return
         }
         let reason = "other members have restarted \(configuration.maxKnownRuns) times during it"

@@ -56,9 +56,8 @@ extension Replica {
             guard integrity.comparison.requestVerification() else { return nil }
             return "a shrink waits until the members have verified their databases"
                 + (mayUse(.version06) ? "" : ", which needs version 0.6 or later")
-        case .handOver(let target):
-            guard (try? raft.transferLeadership(to: target)) != nil else { return nil }
-            return "transferring leadership to \(view.describe(target)), because this member is not wanted"
+        case .handOver(let staying):
+            return handOver(.unwanted, among: staying) ? "handing over, because this member is not wanted" : nil
         }
     }
 
@@ -81,32 +80,18 @@ extension Replica {
         guard let announced = membership.management.stopAnnouncedAt else { return false }
         guard raft.confState.voters.contains(raft.id), !otherVoters.isEmpty else { return true }
         guard ticker.lastTick >= announced + configuration.tickInterval * 2 else { return false }
-        let rule = StopRule(
-            others: otherVoters.map(stopping),
-            position: membership.management.wanted == nil ? 0 : position(of: raft.id) ?? .max,
-            hasSeenFirstStop: membership.management.hasSeenFirstStop)
-        return rule.mayStop
+        return stopRule.mayStop
     }
 
     /// Runs at each tick. Remembers the stops of others while this member waits for its own.
     func followStops() {
         guard membership.management.stopAnnouncedAt != nil else { return }
-        let voters = otherVoters.map(stopping)
-        membership.management.observeStops(of: voters)
+        membership.management.observeStops(of: stopRule.others)
         let stopped = otherVoters.filter { !liveness.isConnected($0) && participation.info(of: $0)?.isStopping == true }
         announce { $0.stoppedVoters = stopped }
     }
 
     private var otherVoters: [MemberID] { raft.confState.voters.filter { $0 != raft.id } }
 
-    private func position(of id: MemberID) -> Int? {
-        machine.member(id).flatMap { membership.management.wanted?.position(of: $0) }
-    }
-
-    private func stopping(_ id: MemberID) -> StopRule.Voter {
-        let reported = participation.info(of: id)
-        return StopRule.Voter(
-            isConnected: liveness.isConnected(id), isStopping: reported?.isStopping == true,
-            isFirst: position(of: id) == 0, wantedSize: reported?.wanted.size ?? 0)
-    }
+    private var stopRule: StopRule { StopRule(raft, machine, membership.management, participation, liveness) }
 }

@@ -1,4 +1,4 @@
-// Membership changes and leadership transfer. The leader checks each change. Changes go through the log one at a time
+// Membership changes. The leader checks each change. Changes go through the log one at a time
 // and take effect when they are applied (thesis, chapter 4). A change that cannot be proposed yet waits in a queue;
 // every change gets a response.
 
@@ -123,45 +123,5 @@ extension Replica {
     /// Whether this member has heard from `id` within an election timeout.
     func isReachable(_ id: MemberID) -> Bool {
         id == raft.id || liveness.hasHeard(from: id, within: configuration.electionTimeout, now: ticker.lastTick)
-    }
-
-    // MARK: Leadership transfer
-
-    func transferLeadership(to target: MemberID, _ waiter: any ResponseWaiter<Void>, now: Instant) {
-        if target == raft.id, raft.role == .leader { return respond(waiter, .success(())) }
-        do throws(TransferError) {
-            try raft.transferLeadership(to: target)
-            if let replaced = membership.beginTransfer(to: target, waiter, now: now) {
-                respond(replaced, .failure(.transferTimedOut))
-            }
-        } catch {
-            switch error {
-            case .notLeader: respond(waiter, .failure(.notLeader))
-            case .alreadyLeader: respond(waiter, .success(()))
-            case .unknownMember, .notVoter: respond(waiter, .failure(.badTransferTarget))
-            }
-        }
-    }
-
-    /// Fails a transfer if Raft has aborted it, or there has been no leader for too long.
-    func checkTransfer(_ now: Instant) {
-        guard raft.transferTarget == nil,
-            let waiter = membership.takeFailedTransfer(
-                leader: raft.leader, timeout: configuration.requestTimeout, now: now)
-        else { return }
-        respond(waiter, .failure(.transferTimedOut))
-    }
-
-    /// Transfers leadership to the best follower. The node may stop when a new leader is known or an election timeout
-    /// has passed.
-    func beginStop(_ now: Instant) {
-        guard stopDeadline == nil else { return }
-        stopDeadline = now + configuration.electionTimeout
-        guard raft.role == .leader, let target = raft.bestTransferTarget,
-            (try? raft.transferLeadership(to: target)) != nil
-        else {
-            effects.isStopped = true
-            return
-        }
     }
 }

@@ -63,7 +63,7 @@ extension Replica {
     func relieveDisk() {
         announce { [isFull = backend.disk.room.isFull] in $0.isDiskFull = isFull }
         if !awaitsSnapshot, let release = backend.disk.takeRelease() { effects.release = release }
-        if let target = backend.disk.review(raft, participation, liveness) { try? raft.transferLeadership(to: target) }
+        backend.disk.review(raft, participation, liveness)
     }
 
     var exhaustedStorage: StorageUse? { .exhausted(of: machine, pendingBytes: pendingBytes) }

@@ -83,6 +83,7 @@ extension Replica {
         if backend.isDefragmenting { effects.interruptDefragmentation = true }
         // The other members may still apply these requests, as after a stop.
         rejectRequests(.stopped)
+        handOver(.damaged)
         seekRepair(now)
     }
 
@@ -94,10 +95,7 @@ extension Replica {
 
     /// Asks the leader for a snapshot. A leader hands over first.
     private func seekRepair(_ now: Instant) {
-        if raft.role == .leader {
-            if let target = raft.bestTransferTarget { try? raft.transferLeadership(to: target) }
-            return
-        }
+        guard raft.role != .leader else { return }
         guard !backend.isInstalling, let leader = raft.leader, integrity.takeRepairRequest(now: now) else {
             return
         }

@@ -40,7 +40,7 @@ extension Replica {
             return raft.snapshotReported(to: peer, succeeded: true)
         }
         backend.outgoingSnapshots.failed(to: peer, reusedBytes: reusedBytes, now: now)
-        if let target = backend.outgoingSnapshots.successor(raft, liveness) { try? raft.transferLeadership(to: target) }
+        if backend.outgoingSnapshots.shouldHandOver(raft, liveness) { handOver(.snapshotsFail) }
     }
 
     /// Runs at each tick. Adapts the rate and repeats failed transfers.

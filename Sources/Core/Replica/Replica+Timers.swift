@@ -1,5 +1,5 @@
 // Everything that is triggered by time: Raft's ticks, request timeouts, the leader's work on leases and compaction,
-// resigning over a stalled disk, and leaving after removal.
+// and leaving after removal.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -36,8 +36,8 @@ extension Replica {
         checkIntegrity(now)
         expire(now)
         checkTransfer(now)
-        giveUpOverStalledDisk(now)
         relieveDisk()
+        reviewLeadership(now)
         noteLag(now)
         reportLogRepair(now)
         publish(now)
@@ -47,22 +47,6 @@ extension Replica {
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
         if membership.mustStopAfterRemoval(now: now) { effects.isRemoved = true }
         if let stopDeadline, now >= stopDeadline { effects.isStopped = true }
-    }
-
-    /// Resigns when the disk stalls and a quorum has better ones. If all disks are slow, a successor would be no faster, and its
-    /// election would take long, because votes need syncs too.
-    private func giveUpOverStalledDisk(_ now: Instant) {
-        guard raft.role == .leader else { return }
-        // A leader that serves nobody needs only one better member. If only its backend hangs, it could win an election again.
-        if isStalled, raft.transferTarget == nil, let target = raft.bestTransferTarget {
-            let isAhead = raft.progress.contains { $0.id == target && $0.match > raft.log.stableIndex }
-            if isAhead || backend.schedule.isBacklogFull { try? raft.transferLeadership(to: target) }
-        }
-        ticker.othersReached(raft.indexWithinReachOfOthers)
-        guard ticker.isDiskSlowerThanQuorum, let since = ticker.persistingSince else { return }
-        statistics.stallResignations &+= 1
-        leadership.stalled = now - since
-        raft.resign()
     }
 
     // MARK: Timeouts

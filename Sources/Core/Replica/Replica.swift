@@ -64,11 +64,12 @@ package final class Replica {
         self.configuration = configuration
         forwarded = ForwardedRequests(term: raft.term, maxRuns: configuration.maxKnownRuns)
         proposals = ProposalTracker(run: run, appliedTerm: machine.appliedTerm)
-        leadership = Leadership(now: now)
+        leadership = Leadership(configuration, now: now)
         membership = Membership(configuration, members: machine.members, saved: savedMembership)
         var peerInfo = peerInfo
         peerInfo.supportedFeatureLevel = machine.configuration.supportedFeatureLevel
         peerInfo.maxFeatureLevel = configuration.maxFeatureLevel
+        peerInfo.candidacy.priority = configuration.handOver.priority
         peerInfo.membershipIndex = raft.appliedIndex
         peerInfo.lineage = machine.lineageSummary(with: raft.log)
         peerInfo.precedence = Precedence(raft, machine, connected: [raft.id])
@@ -144,6 +145,7 @@ package final class Replica {
             raft.reportUnreachable(peer)
         case .roundTripMeasured(let peer, let time): liveness.measured(roundTrip: time, to: peer)
         case .persisted(let sequence): persisted(sequence)
+        case .syncMeasured(let time): leadership.succession.own.measured(syncTime: time)
         case .backendCommitted(let pending): backendCommitted(pending, now: now)
         case .diskMeasured(let room): effects.logEvents += backend.disk.measured(room)
         case .snapshotArrived(let message): snapshotArrived(message)
@@ -158,6 +160,7 @@ package final class Replica {
         case .scrubbed: if integrity.foundNoDamage(now: now) { effects.logEvents.append(.damageGone) }
         case .keySubscriptions(let keys): leases.subscribe(to: keys)
         case .wantedMembers(let wanted): want(wanted)
+        case .leaderPriority(let priority): leadership.succession.own.priority = priority
         case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)
         case .stop: beginStop(now)
@@ -275,7 +278,7 @@ package final class Replica {
         machine.demote()
         if soft.role != .leader { rejectQueuedChanges() }
         reviewPrecedence(now)
-        if let waiter = membership.leaderChanged(to: soft.leader, now: now) { respond(waiter, .success(())) }
+        if let waiter = membership.leaderChanged(to: soft.leader, now: now) { completeMove(waiter) }
         if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }
         guard stopDeadline != nil, soft.role != .leader else { return }
         effects.isStopped = true

@@ -78,6 +78,7 @@ package struct ReplicaConfiguration: Sendable {
     package var wantedMembers: WantedMembers?
     /// The level above which this member does not let the cluster rise; nil for none (`cluster.max-feature-level`).
     package var maxFeatureLevel: FeatureLevel?
+    package var handOver = HandOverConfiguration()
     /// Whether an unused cluster serves no clients until an import has ended (`cluster.await-migration`).
     package var awaitsMigration = false
     /// An activation of plugins fails when a member that can be reached has not responded after this time.
@@ -92,4 +93,12 @@ package struct ReplicaConfiguration: Sendable {
     package init() {}
 
     package var electionTimeout: Duration { tickInterval * max(1, electionTicks) }
+}
+
+/// When a working leader makes way for another member.
+package struct HandOverConfiguration: Sendable {
+    /// The operator's preference for this member, at the start (`cluster.leader-priority`).
+    package var priority = 0
+    /// For how long the other member must be clearly faster. `Succession` derives its other waits from this.
+    package var patience: Duration = .seconds(10)
 }

@@ -42,25 +42,12 @@ extension Simulation {
     func checkLinks(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         schedule(.checkLinks(id, run: run), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
+        if !process.isPaused { SimulatedRanking.feed(member, process, in: self) }
         for link in process.links where member.process === process && !process.isPaused {
             if isBroken(link, of: member) { close(link, of: member) }
             resendHello(on: link, member, process)
-            measureRoundTrip(on: link, member)
             dial(from: id, run: run, to: link.peer)
         }
-    }
-
-    /// No response may depend on a measurement. So until the faults end, every other process measures nonsense: either a
-    /// distance that does not exist, or any time at all.
-    private func measureRoundTrip(on link: SimulatedLink, _ member: SimulatedMember) {
-        guard link.run != nil, canTalk(member.address, address(of: link.peer)) else { return }
-        let oneWay: ClosedRange<Nanoseconds> =
-            switch (seed &+ member.address &+ UInt64(member.run)) % 4 {
-            case 0 where !isQuiet: knobs.tick...knobs.electionTimeout
-            case 1 where !isQuiet: 0...knobs.tick
-            default: knobs.delay
-            }
-        post(.roundTripMeasured(link.peer, .nanoseconds(2 * hostRandom.within(oneWay))), to: member)
     }
 
     private func isBroken(_ link: SimulatedLink, of member: SimulatedMember) -> Bool {

@@ -69,6 +69,7 @@ extension Simulation {
     private func carryOut(_ effects: Effects, _ member: SimulatedMember, _ process: MemberProcess) {
         if let reason = effects.fatal { return stopsItself(member, because: reason) }
         marks.add(effects, of: process.replica)
+        SimulatedRanking.check(effects.logEvents, of: process, in: self)
         for case .databaseDamaged(let reason, _) in effects.logEvents {
             strict?.require(member.backend.state.needsRepair || member.isDamaged, "member \(member.id): \(reason)")
         }

@@ -11,6 +11,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     case jointMembership, snapshotInstalled, snapshotUnused, tornWriteCut, logRepaired, logRepairWaits, databaseRepaired
     case haltedMemberLeads, haltedMemberFollowsChange, stalledLeaderResigns, stalled, lostQuorum
     case followerCommitsFirst
+    // Hand-overs.
+    case fasterMemberTakesOver, preferredMemberTakesOver
     // Data directories.
     case toldOfRemoval, removedByDivergedPeer, emptiedDirectory, outdatedDirectory, outgrownDirectory, clonedDirectory
     case stoppedBeforeJoining, emptyCopyDiscarded, earlierCopyReplaced, bothCopiesKept

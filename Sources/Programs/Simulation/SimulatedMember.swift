@@ -47,6 +47,8 @@ final class MemberProcess {
 
     var mailbox: [ReplicaInput] = []
     var isTurnScheduled = false
+    /// When it last learned of a new leader, by its own clock.
+    var lastElection: Nanoseconds = 0
     var scheduledWake: Nanoseconds = .max
     var pausedSince: Nanoseconds?
     var isPaused: Bool { pausedSince != nil }

@@ -5,11 +5,13 @@ import MoonraftTOML
 import MoonraftThreads
 
 /// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
+/// Other members read it again only at SIGHUP.
 struct ConfigurationWatch {
     private static let interval: Duration = .seconds(1)
 
     /// The last configuration that passed all checks.
     private(set) var loaded: LoadedConfiguration
+    private(set) var leaderPriority: Int
     private let flags: CommandLineFlags
     private let logger: Logger
     /// The text at the last check; nil before the first.
@@ -18,6 +20,7 @@ struct ConfigurationWatch {
 
     init(_ loaded: LoadedConfiguration, flags: CommandLineFlags, logger: Logger) {
         self.loaded = loaded
+        leaderPriority = loaded.configuration.cluster.leaderPriority
         self.flags = flags
         self.logger = logger
     }
@@ -47,11 +50,30 @@ struct ConfigurationWatch {
                 throw ConfigurationError(message: "only the size can change without a restart")
             }
             loaded = new
+            adoptLeaderPriority(of: new)
         } catch {
             logger.warning("the file has changed, but the wanted members stay", metadata: ["reason": "\(error)"])
         }
         let size = loaded.configuration.cluster.size
         if size != old.cluster.size { logger.info("the wanted members have changed", metadata: ["size": "\(size)"]) }
         return loaded.configuration != old
+    }
+
+    /// - Returns: whether `leaderPriority` has changed.
+    mutating func reloadLeaderPriority() -> Bool {
+        guard loaded.file != nil else { return false }
+        let old = leaderPriority
+        do {
+            adoptLeaderPriority(of: try LoadedConfiguration(flags))
+        } catch {
+            logger.warning("the file is invalid, so the leader priority stays", metadata: ["reason": "\(error)"])
+        }
+        return leaderPriority != old
+    }
+
+    private mutating func adoptLeaderPriority(of new: LoadedConfiguration) {
+        let priority = new.configuration.cluster.leaderPriority
+        guard exchange(&leaderPriority, with: priority) != priority else { return }
+        logger.info("the leader priority has changed", metadata: ["priority": "\(priority)"])
     }
 }

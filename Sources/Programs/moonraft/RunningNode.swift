@@ -189,7 +189,10 @@ final class RunningNode {
 
     /// Applies what has changed in the configuration file and in the volumes of plugins.
     func follow(_ watch: inout ConfigurationWatch) {
-        if watch.update(isMember: true) { node.setWantedMembers(watch.loaded.configuration.cluster.wantedMembers) }
+        if watch.update(isMember: true) {
+            node.setWantedMembers(watch.loaded.configuration.cluster.wantedMembers)
+            node.setLeaderPriority(watch.leaderPriority)
+        }
         if loaded.configuration.cluster.isManaged {
             ForceRequest(watch.loaded, logger).follow(hasLeader: peers.lookup().hasLeader)
         }
@@ -265,10 +268,15 @@ final class RunningNode {
         for line in [EtcdLogLine.published, .capabilitiesEnabled] { eventLogger.report(.etcdLine(line)) }
     }
 
-    /// Loads the plugins from the file again. If anything is wrong, the old set stays.
-    func reload() {
-        if !reloader.hasBindings { return logger.warning("nothing to reload: no plugin is bound") }
-        _ = reloader.reload("SIGHUP")
+    /// Loads the leader priority and the plugins from the file again. If anything is wrong, the old ones stay.
+    func reload(_ watch: inout ConfigurationWatch) {
+        let hasNewPriority = watch.reloadLeaderPriority()
+        if hasNewPriority { node.setLeaderPriority(watch.leaderPriority) }
+        if reloader.hasBindings {
+            _ = reloader.reload("SIGHUP")
+        } else if !hasNewPriority {
+            logger.warning("nothing to reload: no plugin is bound")
+        }
     }
 
     private static func log(_ entry: PluginLogEntry, to logger: Logger) {

@@ -117,7 +117,7 @@ struct ServeCommand: ParsableCommand {
             let isSettled = isReady && !running.awaitsAddresses
             switch signals.wait(atMost: isSettled ? SignalWaiter.longWait : SignalWaiter.shortWait) {
             case nil, SignalWaiter.wakeUp: continue
-            case SIGHUP: running.reload()
+            case SIGHUP: running.reload(&watch)
             case let number?: return number
             }
         }

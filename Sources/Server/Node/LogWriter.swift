@@ -28,6 +28,8 @@ final class LogWriter: Sendable {
     private let secondsWithoutProgress = Atomic<UInt64>(0)
     /// The duration of the last sync in nanoseconds.
     private let lastSync = Atomic<Int64>(0)
+    /// Its value at the last `takeSyncSample`.
+    private let sampledSync = Atomic<Int64>(0)
     private let slowTime: Duration
     private let fatal: FatalHandler
     private let onPersisted: @Sendable (UInt64, (any TurnLoop)?) -> Void
@@ -83,6 +85,13 @@ final class LogWriter: Sendable {
     /// Call it once a second. Returns how many seconds the log thread has spent on its current jobs.
     func countSecondWithoutProgress() -> UInt64 {
         isIdle ? 0 : secondsWithoutProgress.add(1, ordering: .relaxed).newValue
+    }
+
+    /// The duration of the last sync; nil if there was none since the previous call. Two syncs hardly ever agree to the
+    /// nanosecond, so writes need not count them.
+    func takeSyncSample() -> Duration? {
+        let last = lastSync.load(ordering: .relaxed)
+        return sampledSync.exchange(last, ordering: .relaxed) == last ? nil : .nanoseconds(last)
     }
 
     /// Whether `persistNow` would neither wait for the log thread nor for a slow or full disk.

@@ -236,6 +236,8 @@ package final class Node: Sendable {
     /// Sets the members that the configuration now asks for; nil ends managed membership.
     package func setWantedMembers(_ wanted: WantedMembers?) { mailbox.post(.wantedMembers(wanted)) }
 
+    package func setLeaderPriority(_ priority: Int) { mailbox.post(.leaderPriority(priority)) }
+
     /// Sets the keys whose end scripts must see. `status.expiryHandler` gets the expired leases that have such keys.
     package func subscribe(to keys: [KeySubscription]) { mailbox.post(.keySubscriptions(keys)) }
 
@@ -314,9 +316,10 @@ package final class Node: Sendable {
     package var trustedRevision: Int64? { status.serving == .repairing ? nil : store.currentRevision }
 
     /// Notices a turn or a write to the log that does not end, usually because the disk hangs. The replica cannot report
-    /// that itself. Call this once a second, on a thread that does not use the disk.
+    /// that itself. Also samples the time of a sync. Call this once a second, on a thread that does not use the disk.
     package func watchTurns() {
         status.countSecond(logWaitSeconds: writer.countSecondWithoutProgress(), limit: options.replica.requestTimeout)
+        if let time = writer.takeSyncSample() { _ = mailbox.offer(.syncMeasured(time)) }
     }
 
     /// Verifies the whole database at once, because a copy of it was found damaged.

@@ -206,6 +206,8 @@ extension PeerInfo {
         precedence.isUnused = hello.isUnused
         isDamaged = hello.isDamaged
         isDiskFull = hello.isDiskFull
+        candidacy = Candidacy(hello)
+        manualMoveTerm = hello.manualMoveTerm
     }
 
     fileprivate func write(to hello: inout Format_Hello) {
@@ -225,5 +227,28 @@ extension PeerInfo {
         hello.isUnused = precedence.isUnused
         hello.isDamaged = isDamaged
         hello.isDiskFull = isDiskFull
+        candidacy.write(to: &hello)
+        hello.manualMoveTerm = manualMoveTerm
+    }
+}
+
+extension Candidacy {
+    fileprivate init(_ hello: Format_Hello) {
+        func time(_ microseconds: UInt32) -> Duration? { microseconds == 0 ? nil : .microseconds(microseconds) }
+        self.init()
+        priority = Int(hello.leaderPriority)
+        syncTime = time(hello.syncMicroseconds)
+        quorumRoundTrip = time(hello.quorumRoundTripMicroseconds)
+        reachedVoters = Int(hello.reachedVoters)
+    }
+
+    fileprivate func write(to hello: inout Format_Hello) {
+        func microseconds(_ time: Duration?) -> UInt32 {
+            time.map { max(1, UInt32(clamping: $0.wholeMicroseconds)) } ?? 0
+        }
+        hello.leaderPriority = UInt32(clamping: priority)
+        hello.syncMicroseconds = microseconds(syncTime)
+        hello.quorumRoundTripMicroseconds = microseconds(quorumRoundTrip)
+        hello.reachedVoters = UInt32(clamping: reachedVoters)
     }
 }

@@ -185,8 +185,8 @@ package enum LeaderLoss: Sendable, Equatable {
     case noMajority(electionTimeout: Duration)
     /// This leader gave up because its log had not become durable for this long.
     case diskStalled(Duration)
-    /// This leader transferred leadership, because it was about to stop or on request.
-    case handedOver(to: MemberName)
+    /// This leader transferred leadership.
+    case handedOver(to: MemberName, HandOverReason)
     /// This leader was removed from the cluster.
     case removed
 }

@@ -58,6 +58,8 @@ package enum ReplicaInput: Sendable {
     case roundTripMeasured(MemberID, Duration)
     /// The log is durable up to and including this batch.
     case persisted(sequence: UInt64)
+    /// A recent sync of the log took this long, without any wait in a queue. About one sample in a second is enough.
+    case syncMeasured(Duration)
     /// The backend has committed these frozen changes.
     case backendCommitted(PendingCommit)
     /// The room on the disk has changed. The effect of a commit must be reported before `backendCommitted`.
@@ -81,6 +83,8 @@ package enum ReplicaInput: Sendable {
     case scrubbed
     /// The configuration has changed; nil ends managed membership.
     case wantedMembers(WantedMembers?)
+    /// The operator has changed `ReplicaConfiguration.handOver.priority`.
+    case leaderPriority(Int)
     case joinRequest(JoinRequest)
     /// The plugins have changed. Expired leases with such keys go to `Effects.expiredLeases`.
     case keySubscriptions([KeySubscription])

@@ -37,7 +37,7 @@ struct MembershipPlan {
         /// The members must verify their databases before a voter is removed.
         case verify
         /// The leader is the last member that must go, and its successor removes it.
-        case handOver(to: MemberID)
+        case handOver(among: [MemberID])
     }
 
     enum Reason: Equatable {
@@ -152,7 +152,8 @@ struct MembershipPlan {
             let step = removal(of: next, .unwanted(size: size))
         else { return nil }
         if next.id != leader { return next.member.isLearner || areStayingMembersVerified(at: size) ? step : .verify }
-        return electorate.first { stays($0, at: size) && $0.isCaughtUp }.map { .handOver(to: $0.id) }
+        let successors = electorate.filter { stays($0, at: size) && $0.isCaughtUp }.map(\.id)
+        return successors.isEmpty ? nil : .handOver(among: successors)
     }
 }
 

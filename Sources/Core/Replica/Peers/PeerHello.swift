@@ -31,6 +31,9 @@ package struct PeerInfo: Equatable, Sendable {
     package var isDamaged = false
     /// Whether its disk has no room for writes that add data. Versions before 0.7 never say so.
     package var isDiskFull = false
+    package var candidacy = Candidacy()
+    /// The last term whose leader a client of this member has chosen; 0 for none.
+    package var manualMoveTerm: Term = 0
 
     package init() {}
 

@@ -38,14 +38,11 @@ struct OutgoingSnapshots {
         retries.failed(peer, reusedBytes: reusedBytes, now: now, backoff: retryBackoff)
     }
 
-    /// The member that should lead instead, if this leader commits nothing because its transfers keep failing. Their
+    /// Whether this leader commits nothing because its transfers keep failing. Their
     /// receivers acknowledge heartbeats, so check-quorum does not end this. A successor may reach other voters.
-    func successor(_ raft: borrowing RaftCore, _ liveness: PeerLiveness) -> MemberID? {
+    func shouldHandOver(_ raft: borrowing RaftCore, _ liveness: PeerLiveness) -> Bool {
         let awaited = raft.awaitedSnapshots(isWorking: liveness.isConnected)
-        guard !awaited.isEmpty, awaited.allSatisfy({ retries.failingTime(of: $0) >= maxFailingTime }) else {
-            return nil
-        }
-        return raft.bestTransferTarget
+        return !awaited.isEmpty && awaited.allSatisfy { retries.failingTime(of: $0) >= maxFailingTime }
     }
 
     /// The peer is reachable again, so the next attempt will probably succeed.

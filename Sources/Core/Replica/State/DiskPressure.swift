@@ -18,6 +18,9 @@ struct DiskPressure {
     /// The leader's commit index in the last append that was dropped.
     private(set) var missedCommit: LogIndex = 0
 
+    /// Whether writes could go on under another leader.
+    var shouldHandOver: Bool { room.isFull && !rejectsWrites }
+
     /// - Returns: what the operator must know.
     mutating func measured(_ next: DiskRoom) -> [NodeLogEvent] {
         exchange(&room, with: next).isFull == next.isFull ? [] : [next.isFull ? .diskFull : .diskHasRoom]
@@ -47,20 +50,12 @@ struct DiskPressure {
     }
 
     /// Decides again whether the cluster rejects writes.
-    ///
-    /// - Returns: the member to which this leader must hand over.
-    mutating func review(_ raft: RaftCore, _ participation: Participation, _ liveness: PeerLiveness) -> MemberID? {
+    mutating func review(_ raft: RaftCore, _ participation: Participation, _ liveness: PeerLiveness) {
         let voters = raft.confState.voters
         let connected = voters.filter { $0 == raft.id || liveness.isConnected($0) }
         let withRoom = connected.filter {
             $0 == raft.id ? !room.isFull : participation.info(of: $0)?.isDiskFull != true
         }
         rejectsWrites = withRoom.count < connected.count && withRoom.count <= voters.count / 2
-        guard room.isFull, !rejectsWrites, raft.transferTarget == nil else { return nil }
-        // A transfer to a member that lags would hold up deletes too.
-        return raft.progress.first { peer in
-            withRoom.contains(peer.id) && raft.isRecentlyActive(peer.id) && peer.match >= raft.commitIndex
-                && participation.info(of: peer.id)?.isDamaged != true
-        }?.id
     }
 }

@@ -3,8 +3,9 @@
 import MoonraftBase
 import MoonraftRaftCore
 
-/// The leader as this member last knew it.
+/// The leader as this member last knew it, and who should follow.
 struct Leadership {
+    var succession: Succession
     private var leader: MemberID?
     private var term: Term = 0
     /// When the last leader was lost, or the process began.
@@ -18,7 +19,10 @@ struct Leadership {
     /// How long this member's disk has stalled. Set when it resigns for that reason.
     var stalled: Duration?
 
-    init(now: Instant) { leaderlessSince = now }
+    init(_ configuration: ReplicaConfiguration, now: Instant) {
+        succession = Succession(configuration)
+        leaderlessSince = now
+    }
 
     mutating func tick() {
         if leader == nil { leaderlessTicks += 1 }
@@ -49,6 +53,7 @@ struct Leadership {
             term = soft.term
             termRaised = nil
             stalled = nil
+            succession.leaderChanged()
         }
         if soft.leader == leader, soft.term == term || leader == nil { return [] }
         var logEvents: [NodeLogEvent] = []
@@ -62,7 +67,7 @@ struct Leadership {
                 loss =
                     termRaised.map { raised in
                         let peer = name(raised.by)
-                        return raised.target == nil ? .laterTerm(from: peer) : .handedOver(to: peer)
+                        return raised.target == nil ? .laterTerm(from: peer) : .handedOver(to: peer, succession.reason)
                     } ?? .noMajority(electionTimeout: electionTimeout)
             } else {
                 // The member that raised the term may have been the first to miss the leader.

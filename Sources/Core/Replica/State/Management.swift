@@ -88,3 +88,21 @@ struct Management {
         if voters.contains(where: { $0.isFirst && $0.isStopping }) { hasSeenFirstStop = true }
     }
 }
+
+extension StopRule {
+    init(
+        _ raft: RaftCore, _ machine: StateMachine, _ management: Management, _ participation: Participation,
+        _ liveness: PeerLiveness
+    ) {
+        func place(of id: MemberID) -> Int? { machine.member(id).flatMap { management.wanted?.position(of: $0) } }
+        let others = raft.confState.voters.filter { $0 != raft.id }.map { id in
+            let reported = participation.info(of: id)
+            return Voter(
+                isConnected: liveness.isConnected(id), isStopping: reported?.isStopping == true,
+                isFirst: place(of: id) == 0, wantedSize: reported?.wanted.size ?? 0)
+        }
+        self.init(
+            others: others, position: management.wanted == nil ? 0 : place(of: raft.id) ?? .max,
+            hasSeenFirstStop: management.hasSeenFirstStop)
+    }
+}

@@ -406,11 +406,14 @@ package struct LogEventLine: Sendable {
                 .error,
                 "this member was the leader and resigned, because its disk did not finish a write for \(time(stall))"
             )
-        case .handedOver(let member): return (.info, "this member was the leader and handed over to \(name(member))")
+        case .handedOver(let member, let reason):
+            return (.info, "this member was the leader and handed over to \(name(member)), because \(reason)")
         case .removed: return (.warning, "this member was the leader and was removed from the cluster")
         }
     }
+}
 
+extension LogEventLine {
     private static func advice(_ type: AlarmType) -> String {
         switch type {
         case .noSpace:

@@ -1,0 +1,232 @@
+import MoonraftBase
+import MoonraftRaftCore
+
+/// Decides when a leader hands over, why, and to whom. It gives `LeaderRanking` its memory: for how long a member has been
+/// healthy or better, which transfers have failed, and whether an operator has chosen this leader.
+struct Succession {
+    /// What the replica knows at this moment.
+    struct Situation {
+        let raft: RaftCore
+        let participation: Participation
+        let liveness: PeerLiveness
+        let now: Instant
+    }
+
+    struct Attempt {
+        let target: MemberID
+        let reason: HandOverReason
+    }
+
+    /// The times are sums of ticks, so a pause of this process proves nothing.
+    private struct Record {
+        var healthyTime = Duration.zero
+        var betterTime = Duration.zero
+        var failedTransfers = 0
+    }
+
+    private enum ManualMove {
+        /// The operator has accepted this commit time.
+        case holds(commitTime: Duration)
+        /// A priority has changed since, and the later wish counts.
+        case superseded
+    }
+
+    /// What is known only for one term as the leader. The dictionaries are never iterated.
+    private struct Tenure {
+        var records: [MemberID: Record] = [:]
+        var priorities: [MemberID: Int] = [:]
+        /// The commit index at each tick of the last half election timeout.
+        var recentCommits: [LogIndex] = []
+        var attempt: Attempt?
+        /// A transfer holds up writes, so they get some time after one has failed.
+        var pausedUntil = Instant.distantPast
+        var manualMove: ManualMove?
+    }
+
+    /// Two multiples of `ReplicaConfiguration.handOver.patience`: the wait for a preferred member, and the time for which a slow
+    /// leader's figures count against it.
+    private static let priorityFactor = 3
+    private static let holdFactor = 30
+    /// The longest pause after a failed transfer, in election timeouts.
+    private static let maxPauseTimeouts = 8
+
+    var own: OwnCandidacy
+    private let configuration: ReplicaConfiguration
+    private var tenure = Tenure()
+    private var pauses: Backoff
+    // Two values, so a preferred member that keeps crashing does not delay the escape from a slow disk.
+    private var speedPatience: Patience
+    private var priorityPatience: Patience
+
+    init(_ configuration: ReplicaConfiguration) {
+        self.configuration = configuration
+        own = OwnCandidacy(priority: configuration.handOver.priority)
+        let timeout = configuration.electionTimeout
+        pauses = Backoff(first: timeout, max: timeout * Self.maxPauseTimeouts)
+        speedPatience = Patience(configuration.handOver.patience)
+        priorityPatience = Patience(configuration.handOver.patience * Self.priorityFactor)
+    }
+
+    /// The reason for the transfer that Raft is running.
+    var reason: HandOverReason { tenure.attempt?.reason ?? .requested }
+
+    mutating func leaderChanged() {
+        tenure = Tenure()
+        pauses.reset()
+    }
+
+    /// A client's transfer has replaced any other.
+    mutating func transferRequested() { tenure.attempt = nil }
+
+    /// A client's move has succeeded. If it has confirmed this leader, it holds anew.
+    mutating func moveCompleted() { tenure.manualMove = nil }
+
+    // MARK: Observing
+
+    func ranking(in situation: Situation) -> LeaderRanking {
+        let candidates = situation.raft.transferCandidates.map { peer in
+            let record = tenure.records[peer.id] ?? Record()
+            let responds = situation.liveness.hasHeard(
+                from: peer.id, within: configuration.electionTimeout / 2, now: situation.now)
+            return LeaderRanking.Candidate(
+                id: peer.id, info: situation.participation.info(of: peer.id) ?? PeerInfo(), match: peer.match,
+                isConnected: situation.liveness.isConnected(peer.id),
+                keepsUp: responds && peer.match >= tenure.recentCommits.first ?? situation.raft.commitIndex,
+                isSteady: record.healthyTime >= configuration.handOver.patience, failedTransfers: record.failedTransfers
+            )
+        }
+        return LeaderRanking(leader: own.current, candidates: candidates)
+    }
+
+    /// Call it in every role.
+    ///
+    /// - Returns: the transfer that Raft has given up in this tick.
+    mutating func tick(in situation: Situation) -> Attempt? {
+        let raft = situation.raft
+        let roundTrips = raft.confState.voters.filter { $0 != raft.id }.map(situation.liveness.roundTrip)
+        own.update(roundTrips: roundTrips, isLeader: raft.role == .leader, now: situation.now)
+        guard raft.role == .leader else { return nil }
+        tenure.recentCommits = tenure.recentCommits.suffix(configuration.electionTicks / 2) + [raft.commitIndex]
+        let ranking = ranking(in: situation)
+        followOperator(ranking, in: situation)
+        updateRecords(ranking)
+        guard raft.transferTarget == nil, let failed = tenure.attempt.take() else { return nil }
+        let failures = tenure.records[failed.target]?.failedTransfers ?? 0
+        tenure.records[failed.target] = Record(failedTransfers: failures + 1)
+        tenure.pausedUntil = situation.now + pauses.next()
+        return failed
+    }
+
+    private mutating func followOperator(_ ranking: LeaderRanking, in situation: Situation) {
+        let raft = situation.raft
+        let participation = situation.participation
+        let earlierPriorities = exchange(&tenure.priorities, with: [:])
+        for id in raft.confState.voters {
+            guard let info = id == raft.id ? participation.peerInfo : participation.info(of: id) else { continue }
+            if info.manualMoveTerm == raft.term, tenure.manualMove == nil {
+                tenure.manualMove = .holds(commitTime: ranking.commitTime(of: ranking.leader))
+            }
+            tenure.priorities[id] = info.candidacy.priority
+            if let earlier = earlierPriorities[id], earlier != info.candidacy.priority {
+                tenure.manualMove = .superseded
+                priorityPatience.reset()
+            }
+        }
+    }
+
+    private mutating func updateRecords(_ ranking: LeaderRanking) {
+        let earlierRecords = exchange(&tenure.records, with: [:])
+        for candidate in ranking.candidates {
+            var record = earlierRecords[candidate.id] ?? Record()
+            let isBetter = !holdsManualMove(ranking) && ranking.advantage(of: candidate) != nil
+            record.betterTime = isBetter ? record.betterTime + configuration.tickInterval : .zero
+            record.healthyTime = candidate.isHealthy ? record.healthyTime + configuration.tickInterval : .zero
+            if candidate.isSteady { record.failedTransfers = 0 }
+            tenure.records[candidate.id] = record
+        }
+    }
+
+    /// A move holds unless the leader has become clearly slower since, and so slow that another member is clearly faster.
+    private func holdsManualMove(_ ranking: LeaderRanking) -> Bool {
+        guard case .holds(let accepted) = tenure.manualMove,
+            let shortest = ranking.candidates.map({ ranking.commitTime(of: $0.candidacy) }).min()
+        else { return false }
+        let commitTime = ranking.commitTime(of: ranking.leader)
+        return !LeaderRanking.Margin.wide.isSlower(commitTime, than: max(accepted, shortest))
+    }
+
+    // MARK: Deciding
+
+    /// Decides at a tick whether the leader must hand over, or should because another member has been better for long enough.
+    ///
+    /// - Parameter isSettled: whether the cluster serves, and all members report their candidacy and manual moves.
+    /// - Returns: the target of the transfer to begin.
+    mutating func review(_ backend: BackendWork, isStalled: Bool, isSettled: Bool, in situation: Situation) -> MemberID?
+    {
+        let raft = situation.raft
+        if raft.isHalted { return begin(.damaged, in: situation) }
+        if isStalled { return begin(backend.schedule.isBacklogFull ? .backendStalled : .logStalled, in: situation) }
+        if backend.disk.shouldHandOver { return begin(.diskFull, in: situation) }
+        guard isSettled, !raft.hasUnappliedChange, !raft.confState.isJoint else { return nil }
+        return makeWayForBetterMember(in: situation)
+    }
+
+    /// - Parameter permitted: limits the choice.
+    /// - Returns: the target of the transfer to begin; nil if nobody can take over now.
+    mutating func begin(_ reason: HandOverReason, among permitted: [MemberID]? = nil, in situation: Situation)
+        -> MemberID?
+    {
+        let raft = situation.raft
+        guard mayBegin(reason, in: situation) else { return nil }
+        let target = ranking(in: situation).best { candidate in
+            permitted?.contains(candidate.id) != false && Self.helps(candidate, with: reason, raft)
+        }
+        if let target { tenure.attempt = Attempt(target: target, reason: reason) }
+        return target
+    }
+
+    private func mayBegin(_ reason: HandOverReason, in situation: Situation) -> Bool {
+        guard let running = situation.raft.transferTarget else {
+            return reason.isUrgent || situation.now >= tenure.pausedUntil
+        }
+        // A stop has only one attempt, so it does not rely on another's choice.
+        return reason == .stopping
+            || reason.isUrgent && !situation.raft.transferCandidates.contains { $0.id == running }
+    }
+
+    private static func helps(_ candidate: LeaderRanking.Candidate, with reason: HandOverReason, _ raft: RaftCore)
+        -> Bool
+    {
+        switch reason {
+        // Otherwise its disk may hang too.
+        case .logStalled: candidate.match > raft.log.stableIndex
+        // A transfer to a member that lags would hold up deletes too.
+        case .diskFull:
+            candidate.isConnected && !candidate.info.isDiskFull && !candidate.info.isDamaged
+                && candidate.match >= raft.commitIndex
+        default: true
+        }
+    }
+
+    private mutating func makeWayForBetterMember(in situation: Situation) -> MemberID? {
+        let ranking = ranking(in: situation)
+        let target = ranking.best { candidate in
+            guard let reason = ranking.advantage(of: candidate), let record = tenure.records[candidate.id] else {
+                return false
+            }
+            let patience = reason == .lowerPriority ? priorityPatience : speedPatience
+            return record.betterTime >= patience.time(at: situation.now) && ranking.reachesEnoughVoters(candidate)
+        }
+        guard let candidate = ranking.candidates.first(where: { $0.id == target }),
+            let reason = ranking.advantage(of: candidate), mayBegin(reason, in: situation)
+        else { return nil }
+        tenure.attempt = Attempt(target: candidate.id, reason: reason)
+        if reason == .lowerPriority {
+            priorityPatience.attempted(now: situation.now)
+        } else {
+            speedPatience.attempted(now: situation.now)
+            own.holdTimes(until: situation.now + configuration.handOver.patience * Self.holdFactor)
+        }
+        return target
+    }
+}
