@@ -94,7 +94,9 @@ extension Replica {
     /// Why the leader rejects these changes; nil when it proposes them.
     private func rejection(of list: ChangeList) -> NodeError? {
         if let error = machine.checkMembership(list.changes) { return NodeError(error) }
-        if hasTooManyLearners(list.changes) { return .tooManyLearners }
+        if list.changes.exceeds(maxLearners: configuration.maxLearners, with: machine.members) {
+            return .tooManyLearners
+        }
         guard configuration.strictReconfiguration else { return nil }
         let voters = machine.members.filter { !$0.isLearner }.map {
             // A quorum that needs a withheld snapshot could not even commit the end of the alarm.
@@ -103,21 +105,6 @@ extension Replica {
                 id: $0.id, hasStarted: !$0.name.isEmpty, isReachable: isReachable($0.id) && !isStuck)
         }
         return list.changes.compactMap(QuorumGuard(voters: voters).rejection(of:)).first
-    }
-
-    /// Whether the changes would exceed the limit on learners.
-    private func hasTooManyLearners(_ changes: [MembershipChange]) -> Bool {
-        var learners = Set(machine.members.filter(\.isLearner).map(\.id))
-        for change in changes {
-            switch change {
-            case .add(let member):
-                guard member.isLearner else { continue }
-                if learners.count >= configuration.maxLearners { return true }
-                learners.insert(member.id)
-            case .remove(let id), .promote(let id): learners.remove(id)
-            }
-        }
-        return false
     }
 
     /// Whether this member has heard from `id` within an election timeout.

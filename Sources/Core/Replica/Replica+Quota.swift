@@ -70,6 +70,13 @@ extension Replica {
 }
 
 extension StorageUse {
+    /// For the log.
+    var summary: String {
+        isIndex
+            ? "the key index uses \(bytes) bytes, and limits writes above \(quota)"
+            : "the database uses \(bytes) bytes of its quota of \(quota)"
+    }
+
     /// The use of the database or of the key index, whichever is nearer to rejecting writes.
     static func scarcest(of machine: StateMachine) -> StorageUse {
         let store = machine.store

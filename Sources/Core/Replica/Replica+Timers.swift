@@ -94,11 +94,7 @@ extension Replica {
                 currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now
             )
         else { return }
-        let reason =
-            use.isIndex
-            ? "the key index uses \(use.bytes) bytes, and limits writes above \(use.quota)"
-            : "the database uses \(use.bytes) bytes of its quota of \(use.quota)"
-        effects.logEvents.append(.note(.warning, "\(reason); compacting the history before revision \(target)"))
+        effects.logEvents.append(.note(.warning, "\(use.summary); compacting the history before revision \(target)"))
         proposeOwn(Command.compact(revision: target, origin: .core), now: now)
     }
 

@@ -113,18 +113,7 @@ extension Simulation {
         if hardware.volumes != nil { raft.maxRetainedBytes = FullDiskScenario.retainedSegments * knobs.segmentBytes }
         let wal = walConfiguration
         raft.maxEntryBytes = wal.maxEntryBytes
-        var replica = ReplicaConfiguration()
-        replica.tickInterval = .nanoseconds(knobs.tick)
-        replica.electionTicks = knobs.electionTicks
-        replica.backendInterval = .nanoseconds(knobs.backendInterval)
-        replica.backendBatchRecords = knobs.backendBatchRecords
-        replica.requestTimeout = .nanoseconds(knobs.requestTimeout)
-        replica.compactionBatch = knobs.compactionBatch
-        replica.snapshotCount = knobs.snapshotCount
-        replica.catchUpEntries = UInt64(knobs.catchUpEntries)
-        replica.maxLogGrowthBytes = knobs.segmentBytes
-        replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
-        replica.historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
+        var replica = ReplicaConfiguration(knobs)
         replica.wallClockOffset = .nanoseconds(clock.wallClock(at: now) - clock.uptime(at: now))
         replica.clusterVersion = "3.6.0"
         replica.activationTimeout = .seconds(3)
@@ -215,5 +204,22 @@ extension StateMachineConfiguration {
         configuration.leaseRevokeRetryMilliseconds = 1_000
         configuration.outstandingLeaseRevokes = 2
         return configuration
+    }
+}
+
+extension ReplicaConfiguration {
+    fileprivate init(_ knobs: Knobs) {
+        self.init()
+        tickInterval = .nanoseconds(knobs.tick)
+        electionTicks = knobs.electionTicks
+        backendInterval = .nanoseconds(knobs.backendInterval)
+        backendBatchRecords = knobs.backendBatchRecords
+        requestTimeout = .nanoseconds(knobs.requestTimeout)
+        compactionBatch = knobs.compactionBatch
+        snapshotCount = knobs.snapshotCount
+        catchUpEntries = UInt64(knobs.catchUpEntries)
+        maxLogGrowthBytes = knobs.segmentBytes
+        maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
+        historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
     }
 }

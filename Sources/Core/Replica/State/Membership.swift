@@ -171,3 +171,20 @@ struct Membership {
 
     mutating func snapshotInstalled(members: [Member]) { reported = members }
 }
+
+extension [MembershipChange] {
+    /// Whether the changes would exceed the limit on learners.
+    func exceeds(maxLearners: Int, with members: [Member]) -> Bool {
+        var learners = Set(members.filter(\.isLearner).map(\.id))
+        for change in self {
+            switch change {
+            case .add(let member):
+                guard member.isLearner else { continue }
+                if learners.count >= maxLearners { return true }
+                learners.insert(member.id)
+            case .remove(let id), .promote(let id): learners.remove(id)
+            }
+        }
+        return false
+    }
+}
