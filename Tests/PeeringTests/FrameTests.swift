@@ -66,6 +66,11 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         sender.peerInfo.incarnation = 7
         sender.peerInfo.isWaiting = true
         sender.peerInfo.membershipIndex = 8
+        sender.peerInfo.candidacy.priority = 3
+        sender.peerInfo.candidacy.syncTime = .milliseconds(4)
+        sender.peerInfo.candidacy.quorumRoundTrip = .microseconds(5)
+        sender.peerInfo.candidacy.reachedVoters = 2
+        sender.peerInfo.manualMoveTerm = 6
         let incarnations: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
         sender.peerInfo.incarnations = try #require(
             IncarnationTable(incarnations.map { try .init(serializedBytes: $0) }))

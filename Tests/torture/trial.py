@@ -101,6 +101,14 @@ class Trial(ExitStack):
         yield
         assert eventually(witness.status, SETTLE).raftTerm > term, "the fault has caused no election"
 
+    @contextmanager
+    def expecting_hand_overs(self, count):
+        """Only Moonraft ranks its members."""
+        before = self.cluster.wait_leader().status().raftTerm
+        yield
+        terms = self.cluster.wait_leader().status().raftTerm - before
+        assert IS_ETCD or terms == count, "%d new terms instead of %d" % (terms, count)
+
     def connections(self, some, others):
         """How many connections these two groups have had so far."""
         dialled = self.cluster.network.command(do="stats")["dialled"]

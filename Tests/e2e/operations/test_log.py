@@ -6,6 +6,7 @@ Conditions and numbers are checked, not whole texts; docs/operating/reading-the-
 import json
 import os
 import re
+import signal
 import time
 
 import grpc
@@ -190,6 +191,24 @@ def test_a_leader_without_a_majority_says_so(cluster):
     assert "majority" in lost["reason"]
     for member in others:
         member.wake()
+
+
+@pytest.mark.long
+def test_a_reloaded_priority_moves_the_leader(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        for member in cluster.list():
+            member.config = member.directory / "moonraft.toml"
+            member.config.write_text("")
+            member.flags = ["--config", str(member.config)]
+        cluster.start()
+        leader = cluster.wait_leader()
+        preferred = cluster.followers()[0]
+        told(preferred, "ready")
+        preferred.config.write_text("[cluster]\nleader-priority = 7\n")
+        preferred.process.send_signal(signal.SIGHUP)
+        told(preferred, "the leader priority has changed")
+        eventually(lambda: cluster.wait_leader() is preferred, 90, 0.5)
+        assert "cluster.leader-priority" in told(leader, "leader lost")["reason"]
 
 
 def test_a_leader_that_stops_hands_over(cluster):

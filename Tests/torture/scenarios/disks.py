@@ -177,6 +177,21 @@ def leaders_disk_slow(trial):
     slow_down(trial, start_on_network_disks(trial)[:1], 0.7, until=9)
 
 
+@scenario()
+def leaders_disk_stays_slow(trial):
+    leader, *_ = start_on_network_disks(trial)
+    with trial.expecting_hand_overs(1):
+        slow_down(trial, [leader], 0.2, until=21)
+
+
+@scenario()
+def slow_cluster_keeps_its_leader(trial):
+    members = start_on_network_disks(trial)
+    trial.cluster.separate(members, members, delay=[0.02, 0.06])
+    with trial.expecting_hand_overs(0):
+        slow_down(trial, members, 0.1, until=21)
+
+
 @scenario(elects=True)
 def leaders_disk_hangs_briefly(trial):
     slow_down(trial, start_on_network_disks(trial)[:1], HUNG, until=7)

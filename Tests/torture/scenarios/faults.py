@@ -125,6 +125,26 @@ def slow_links(trial):
 
 
 @scenario()
+def leader_becomes_distant(trial):
+    leader, *followers = trial.start()
+    trial.cluster.separate([leader], followers, delay=[0.05, 0.05])
+    with trial.expecting_hand_overs(1), trial.probing(25):
+        pass
+
+
+@scenario()
+def preferred_member_keeps_crashing(trial):
+    _, preferred, _ = trial.start()
+    preferred.env["MOONRAFT_CLUSTER_LEADER_PRIORITY"] = "1"
+    others = [member.client for member in trial.cluster.list() if member is not preferred]
+    with trial.expecting_hand_overs(0), trial.probing(36, others):
+        for second in (0, 12, 24):
+            trial.at(second)
+            preferred.kill()
+            preferred.spawn()
+
+
+@scenario()
 def connections_reset(trial):
     leader, *followers = trial.start()
     before = trial.connections([leader], followers)
