@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures bin/moonraft beside another server (Benchmarks/README.md). Arguments go to Benchmarks/ratios.py.
-# Without arguments, Benchmarks/control_plane.py runs too.
+# Without arguments, Benchmarks/sites.py and Benchmarks/control_plane.py run too.
 #
 #   AGAINST  the other server: an etcd, or an earlier Moonraft (default: the newest etcd that Debian has)
 set -euo pipefail
@@ -14,6 +14,8 @@ mkdir -p dist
 export PYTHONDONTWRITEBYTECODE=1
 "$python" Benchmarks/ratios.py "$against" bin/moonraft --chart dist/ratios.svg "$@"
 [ $# -eq 0 ] || exit 0
+
+"$python" Benchmarks/sites.py "$against" bin/moonraft
 
 scripts/install-deps.sh golang-go golang-etcd-server-dev
 rows=dist/control-plane.jsonl

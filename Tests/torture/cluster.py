@@ -36,7 +36,7 @@ class Member(MemberProcess):
         super().__init__(cluster.binary, cluster.directory / name, name, free_port(), free_port())
         self.directory.mkdir(parents=True)
         self.cluster, self.cluster_token = cluster, cluster.token
-        self.listen_port = free_port()
+        self.listen_port = free_port() if cluster.proxied else self.peer_port
         self.frozen, self.client = False, Client(self.address)
         #: The value of --initial-cluster, if it differs from that of the initial members.
         self.initial = None
@@ -145,10 +145,12 @@ class Network:
 class Cluster:
     """Members m1 … mN that start together, and those that join later."""
 
-    def __init__(self, directory, size=3, flags=(), faulty_disks=False, token="torture", binary=None):
+    def __init__(self, directory, size=3, flags=(), faulty_disks=False, token="torture", binary=None, proxied=True):
         self.directory, self.flags, self.token = Path(directory), list(flags), token
         self.binary = binary or harness.SERVER_BINARY
         self.faulty_disks = faulty_disks
+        #: Without the proxy, links have no faults and no overhead.
+        self.proxied = proxied
         self.network = Network()
         atexit.register(self.close)
         self.members, self.serial = {}, 0
@@ -165,7 +167,8 @@ class Cluster:
         """A further member, neither known to the others nor started."""
         self.serial += 1
         member = Member(self, "m%d" % self.serial)
-        self.network.command(do="listen", name=member.name, port=member.peer_port, target=member.listen_port)
+        if self.proxied:
+            self.network.command(do="listen", name=member.name, port=member.peer_port, target=member.listen_port)
         self.members[member.name] = member
         return member
 

@@ -31,10 +31,10 @@ static struct {
 static int listener;
 static pthread_mutex_t receiving = PTHREAD_MUTEX_INITIALIZER;
 
-static int64_t now_ms(void) {
+static int64_t now_us(void) {
     struct timespec time;
     clock_gettime(CLOCK_MONOTONIC, &time);
-    return time.tv_sec * 1000 + time.tv_nsec / 1000000;
+    return time.tv_sec * 1000000 + time.tv_nsec / 1000;
 }
 
 static void *delay_syncs(void *unused) {
@@ -48,7 +48,8 @@ static void *delay_syncs(void *unused) {
         if (error) errx(1, "cannot receive a sync: errno %d", error);
 
         if (control->delay_ms > 0) control->delayed++;
-        for (int64_t begun = now_ms(); now_ms() - begun < control->delay_ms;) usleep(10000);
+        int64_t begun = now_us(), left;
+        while ((left = begun + control->delay_ms * 1000LL - now_us()) > 0) usleep(left < 10000 ? left : 10000);
         struct seccomp_notif_resp response = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
         ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &response);
     }
