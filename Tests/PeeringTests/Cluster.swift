@@ -16,6 +16,7 @@ final class RecordingInbox: PeerInbox {
         var messages: [PeerMessage] = []
         var calls = 0
         var signsOfLife: [MemberID] = []
+        var gone: [MemberID] = []
         var reachable: [MemberID] = []
         var unreachable: [MemberID] = []
         var measured: [MemberID] = []
@@ -50,6 +51,7 @@ final class RecordingInbox: PeerInbox {
         let rejection = verdict.withLockedValue { $0 }(hello)
         transport.withLockedValue { $0 }?.respond(handshake: handshake, rejection)
     }
+    func peerGone(_ id: MemberID) { seen.withLockedValue { $0.gone.append(id) } }
     func peerReachable(_ id: MemberID) { seen.withLockedValue { $0.reachable.append(id) } }
     func peerUnreachable(_ id: MemberID) { seen.withLockedValue { $0.unreachable.append(id) } }
     func roundTripMeasured(to id: MemberID, _ time: Duration) { seen.withLockedValue { $0.measured.append(id) } }

@@ -33,6 +33,7 @@ private final class Host: PeerInbox {
         if case .peerConnected = event { return }
         seen.withLockedValue { $0.logEvents.append(event) }
     }
+    func peerGone(_ id: MemberID) {}
     func peerReachable(_ id: MemberID) { seen.withLockedValue { $0.reachable.append(id) } }
     func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }

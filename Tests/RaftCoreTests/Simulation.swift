@@ -220,6 +220,8 @@ struct Simulation {
             hosts[target].compact()
             try checkRetained(target)
         case 86: try? hosts[target].core.transferLeadership(to: random.pick(hosts).core.id)
+        case 87 where step % 2 == 0:
+            if let leader = hosts[target].core.leader { hosts[target].core.reportGone(leader, unreachable: []) }
         case 87: hosts[target].core.reportUnreachable(random.pick(hosts).core.id)
         case 88 where random.chance(perMille: 100): hosts[target].core.campaign()
         case 88 where random.chance(perMille: 200):

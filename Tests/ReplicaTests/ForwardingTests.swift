@@ -22,6 +22,26 @@ import Testing
         for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 1) }
     }
 
+    @Test func writesSurviveAClosedConnectionToTheLeader() throws {
+        let cluster = try Cluster.led()
+        cluster.loseAppends()
+        let arrived = try cluster.put("arrived", by: 2)
+        cluster.passes = { _ in false }
+        let overtaken = try cluster.put("overtaken", by: 2)
+        cluster.loseAppends()
+        try cluster.put("later", by: 2)
+        cluster.passes = { _ in false }
+        let lost = try cluster.put("lost", by: 2)
+        let renewal = try cluster.ask(2) { .leaseRenew(7, $0) }
+
+        try cluster.give(.unreachable(1), to: 2)
+        cluster.loseNothing()
+        try cluster.give(.reachable(1), to: 2)
+        try cluster.pass(ticks: 3)
+        #expect(arrived.wasApplied && overtaken.wasApplied && lost.wasApplied && renewal.responses.count == 1)
+        for key in ["arrived", "overtaken", "later", "lost"] { #expect(try cluster.version(of: key, at: 1) == 1) }
+    }
+
     /// Its removal is committed before the member has responded to the client. The leader's last message informs the
     /// member, so it can respond at once.
     @Test func aMemberThatIsRemovedByItsOwnRequestRespondsToIt() throws {

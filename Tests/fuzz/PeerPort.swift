@@ -61,6 +61,7 @@ private final class AgreeingInbox: PeerInbox {
     func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
     func received(_ messages: [PeerMessage], from: MemberID) {}
+    func peerGone(_ id: MemberID) {}
     func peerReachable(_ id: MemberID) {}
     func receiving(from id: MemberID) {}
     func peerUnreachable(_ id: MemberID) {}

@@ -11,6 +11,7 @@ A link is what bytes from one member to another go through:
 
     hold    bytes stay where they are: neither lost nor delivered, as behind a silent firewall
     cut     connections are reset, new ones too, as behind a firewall that rejects
+    refuse  the same, but only those that the source has dialled, as when a proxy in front of the target is down
     delay   [low, high] seconds added to each chunk, order kept
     stall   [probability, seconds] a chunk and all behind it wait, as after a lost packet
     rate    bytes a second
@@ -31,7 +32,7 @@ import sys
 CHUNK, QUEUED = 16 * 1024, 256
 #: A dialler is looked for this often; its process may be newer than what the driver reported.
 LOOKUPS, LOOKUP_PAUSE = 4, 0.01
-HEALTHY = {"hold": False, "cut": False, "delay": None, "stall": None, "rate": None, "reset": 0.0}
+HEALTHY = {"hold": False, "cut": False, "refuse": False, "delay": None, "stall": None, "rate": None, "reset": 0.0}
 
 
 class Link:
@@ -176,7 +177,7 @@ class Proxy:
         connection = Connection(self, dialler, name, near, far)
         self.connections.add(connection)
         try:
-            if any(self.link(*pair).cut for pair in ((dialler, name), (name, dialler))):
+            if self.link(dialler, name).refuse or any(self.link(*pair).cut for pair in ((dialler, name), (name, dialler))):
                 connection.abort()
                 return
             await loop.sock_connect(far, ("127.0.0.1", self.targets[name]))
@@ -205,6 +206,9 @@ class Proxy:
         link.set(faults)
         if link.cut:
             self.reset_between(source, target)
+        for connection in list(self.connections):
+            if link.refuse and connection.ends == (source, target):
+                connection.abort()
 
     def reset_between(self, one, other):
         for connection in list(self.connections):

@@ -62,7 +62,8 @@ package struct Message: Sendable, Equatable {
     package struct VoteRequest: Sendable, Equatable {
         /// Whether the candidate only asks if it would get the vote.
         package var isPreVote: Bool
-        /// Whether the leader requested this election. Members that are in contact with the leader then respond, too.
+        /// Whether the leader requested this election, or a majority suspects it. Members that are in contact with the leader
+        /// then respond, too.
         package var isTransfer: Bool
         package var lastIndex: LogIndex
         package var lastTerm: Term

@@ -8,7 +8,7 @@ extension RaftCore {
         /// Ask for votes first, without raising the term.
         case preVote
         case vote
-        /// The leader requested it, so members in contact with the leader vote as well.
+        /// The leader requested it, or a majority suspects the leader. Members in contact with the leader vote as well.
         case transfer
     }
 
@@ -20,6 +20,7 @@ extension RaftCore {
             heartbeatElapsed = 0
             forwardReadsAgain()
         }
+        tickSuspicion()
         let delay = isHalted ? Self.haltedElectionDelay * configuration.electionTicks : 0
         let factor = electionBackoff.factor(in: term, electionTicks: configuration.electionTicks)
         if electionElapsed >= (randomizedElectionTicks + delay) * factor {
@@ -65,10 +66,18 @@ extension RaftCore {
         }
     }
 
+    /// Asks for a pre-vote without becoming a candidate.
+    mutating func requestPreVote(of voter: MemberID) {
+        let request = Message.VoteRequest(
+            isPreVote: true, isTransfer: false, lastIndex: log.lastIndex, lastTerm: log.lastTerm, known: commitPoint)
+        sendNow(.voteRequest(request), to: voter, term: term + 1)
+    }
+
     /// Responds to a candidate. Every member responds in any role, because the candidate may know a later membership in
     /// which this member votes.
     mutating func respondToVote(_ request: Message.VoteRequest, from candidate: MemberID, term asked: Term) {
         noteLogEnd(request, of: candidate, term: asked)
+        if asked == term + 1, contest(request, of: candidate) { return }
         let isFree =
             vote == candidate || (vote == 0 && leader == nil)
             || (request.isPreVote && asked > term)
@@ -91,10 +100,14 @@ extension RaftCore {
         _ response: Message.VoteResponse, from voter: MemberID, term asked: Term
     ) {
         learnCommitted(response.known)
-        guard role == (response.isPreVote ? .preCandidate : .candidate) else { return }
         // A pre-vote is granted for the next term. A grant for the current term is an old response.
         if response.isPreVote, response.isGranted, asked != term + 1 { return }
-        record(vote: response.isGranted, of: voter)
+        if role == (response.isPreVote ? .preCandidate : .candidate) {
+            record(vote: response.isGranted, of: voter)
+        } else if response.isPreVote {
+            suspicion?.record(vote: response.isGranted, of: voter)
+            campaignIfConfirmed()
+        }
     }
 
     /// Backs off if `message` responds to an election that this member has abandoned.
@@ -153,6 +166,7 @@ extension RaftCore {
         abandonReads()
         votes = []
         postponedCampaign = nil
+        suspicion = nil
         role = .preCandidate
         leader = nil
         electionElapsed = 0
@@ -210,6 +224,7 @@ extension RaftCore {
         randomizeElectionTimeout()
         votes = []
         postponedCampaign = nil
+        suspicion = nil
         transferTarget = nil
         uncommittedBytes = 0
         durability.commitOffer = 0

@@ -72,11 +72,7 @@ extension RaftCore {
     /// Reports the end of this log to the other voters, instead of an election. A follower ignores the responses.
     mutating func announceLogEnd() {
         becomeFollower(term: term, leader: nil)
-        let request = Message.VoteRequest(
-            isPreVote: true, isTransfer: false, lastIndex: log.lastIndex, lastTerm: log.lastTerm, known: commitPoint)
-        for voter in confState.members where voter != id && confState.isVoter(voter) {
-            sendNow(.voteRequest(request), to: voter, term: term + 1)
-        }
+        for voter in confState.members where voter != id && confState.isVoter(voter) { requestPreVote(of: voter) }
     }
 
     /// Handles a leader that knows more entries of this member than the log has. If a torn write was cut off, that

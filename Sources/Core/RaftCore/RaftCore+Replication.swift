@@ -13,6 +13,8 @@ private struct SharedEntries {
 extension RaftCore {
     /// Handles a report of the host that `peer` is unreachable. Appends in flight are probably lost.
     package mutating func reportUnreachable(_ peer: MemberID) {
+        suspicion?.lostConnection(to: peer)
+        campaignIfConfirmed()
         guard role == .leader, peer != id, let position = position(of: peer) else { return }
         progress[position].becameUnreachable()
     }

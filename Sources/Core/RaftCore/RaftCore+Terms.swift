@@ -60,7 +60,7 @@ extension RaftCore {
             electionElapsed = elapsed
         case .voteResponse(let response) where response.isPreVote && response.isGranted:
             // The vote was granted for the next term, which this member has not started yet.
-            return role == .preCandidate && message.term == term + 1
+            return (role == .preCandidate || suspicion != nil) && message.term == term + 1
         case .append, .heartbeat, .snapshot:
             becomeFollower(term: message.term, leader: message.from)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
@@ -100,11 +100,12 @@ extension RaftCore {
         if role != .follower { becomeFollower(term: term, leader: sender) }
         leader = sender
         electionElapsed = 0
+        if suspicion != nil { suspicion = nil }
     }
 
-    /// Whether this member is the leader or has recently heard from a leader.
-    private var isInContactWithLeader: Bool {
-        configuration.checkQuorum && leader != nil
+    /// Whether this member is the leader or has recently heard from a leader that it does not suspect.
+    var isInContactWithLeader: Bool {
+        configuration.checkQuorum && leader != nil && suspicion == nil
             && electionElapsed < configuration.electionTicks
     }
 }

@@ -90,6 +90,8 @@ package struct RaftCore: Sendable {
     /// An election to start once the committed membership changes have been applied.
     var postponedCampaign: CampaignKind?
     var lostLog = LostLog()
+    /// Set only on a follower that knows a leader.
+    var suspicion: Suspicion?
 
     // Leaders.
     /// One element per member, sorted by id.

@@ -138,7 +138,13 @@ package final class Replica {
         case .reachable(let peer):
             liveness.connected(peer)
             backend.outgoingSnapshots.reconnected(peer)
-            if peer == raft.leader { leaderFound(now: now) }
+            guard peer == raft.leader else { return }
+            effects.messages += proposals.reconnected(from: raft.id, to: peer, term: raft.term)
+            leaderFound(now: now)
+        case .gone(let peer):
+            if peer == raft.leader { leadership.heardAt = nil }
+            liveness.forgetLastHeard(from: peer)
+            if !participation.isEvicted { raft.reportGone(peer, unreachable: liveness.unreachable) }
         case .unreachable(let peer):
             if peer == raft.leader, let heard = liveness.lastHeard(from: peer) { leadership.heardAt = heard }
             liveness.disconnected(peer)

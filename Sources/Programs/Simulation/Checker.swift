@@ -19,6 +19,8 @@ final class Checker {
     // Consensus.
     private var leaders: [Term: MemberID] = [:]
     private var votes: [VoteKey: MemberID] = [:]
+    /// The members that got a pre-vote or a `timeoutNow`, by the term that they may begin.
+    private var invited: [Term: Set<MemberID>] = [:]
     private var known: [Position: Known] = [:]
     /// The committed entries from `firstCommitted` on. None of them may ever change.
     private var committed: [Committed] = []
@@ -142,7 +144,13 @@ final class Checker {
                     + "vote is for \(log.durableVote)")
         }
         switch message.body {
+        case .timeoutNow: invited[message.term + 1, default: []].insert(message.to)
+        case .voteResponse(let response) where response.isPreVote && response.isGranted:
+            invited[message.term, default: []].insert(message.to)
         case .voteRequest(let request) where !request.isPreVote:
+            require(
+                !request.isTransfer || invited[message.term]?.contains(message.from) == true,
+                "member \(message.from) deposes its leader with term \(message.term), but nobody has agreed")
             durable(term: message.term, "a vote request")
             durable(vote: message.from, "a vote request")
             require(

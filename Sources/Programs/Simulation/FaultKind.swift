@@ -12,6 +12,8 @@ enum FaultKind: CaseIterable {
     case oneWay
     /// The leader receives nothing, no member receives the leader's messages, or both.
     case isolateLeader
+    /// Followers take the running leader for gone, as after the restart of a proxy for all its connections.
+    case suspectLeader
     /// Links are blocked one after the other and released in another order.
     case swizzle
     case transferLeadership

@@ -44,6 +44,7 @@ extension Simulation {
         case .partition: partition()
         case .oneWay: cut([(faultRandom.pick(addresses), faultRandom.pick(addresses))])
         case .isolateLeader: if let leader { isolate(leader) }
+        case .suspectLeader: if let leader { DeathNotices(simulation: self).spread(about: leader) }
         case .swizzle: swizzle()
         case .transferLeadership: transfer()
         case .breakTransfers:

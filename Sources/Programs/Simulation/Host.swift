@@ -165,6 +165,7 @@ extension Simulation {
         if let process = member.process {
             cutWrites(member, process)
             trace.write(now, "m\(member.id) ends, power \(losesPower ? "lost" : "kept")")
+            if !losesPower { DeathNotices(simulation: self).spread(about: member) }
         }
         trace.note(now, 2, member.id.rawValue, losesPower ? 1 : 0)
         member.process = nil

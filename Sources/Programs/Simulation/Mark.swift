@@ -11,6 +11,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     case jointMembership, snapshotInstalled, snapshotUnused, tornWriteCut, logRepaired, logRepairWaits, databaseRepaired
     case haltedMemberLeads, haltedMemberFollowsChange, stalledLeaderResigns, stalled, lostQuorum
     case followerCommitsFirst
+    case deadLeaderSuspected, liveLeaderSuspected
     // Hand-overs.
     case fasterMemberTakesOver, preferredMemberTakesOver
     // Data directories.

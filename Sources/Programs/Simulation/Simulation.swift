@@ -22,6 +22,7 @@ enum SimulationEvent {
     case dial(from: MemberID, run: Int, to: MemberID)
     /// A process looks after its connections.
     case checkLinks(MemberID, run: Int)
+    case deathNotice(about: MemberID, to: MemberID)
     /// A process may ask the peers that its settings name.
     case survey(MemberID, run: Int)
     case logDone(MemberID, run: Int)
@@ -202,6 +203,7 @@ package final class Simulation {
         case .wake(let id, let run): wake(id, run)
         case .deliver(let message, let run): deliver(message, run)
         case .dial(let from, let run, let to): dial(from: from, run: run, to: to)
+        case .deathNotice(let peer, let id): DeathNotices(simulation: self).deliver(about: peer, to: id)
         case .checkLinks(let id, let run): checkLinks(id, run)
         case .survey(let id, let run): repeatSurvey(id, run)
         case .logDone(let id, let run): logDone(id, run)

@@ -156,6 +156,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func introduced(_ hello: PeerHello) { node.receivedHello(hello) }
 
+    func peerGone(_ id: MemberID) { node.peerGone(id) }
+
     // The transport logs connections itself.
     func roundTripMeasured(to id: MemberID, _ time: Duration) { node.roundTripMeasured(to: id, time) }
 

@@ -188,6 +188,7 @@ private final class LookupsOnly: PeerInbox {
     func received(_ messages: [PeerMessage], from: MemberID) {}
     func receiving(from id: MemberID) {}
     func introduced(_ hello: PeerHello) {}
+    func peerGone(_ id: MemberID) {}
     func peerReachable(_ id: MemberID) {}
     func peerUnreachable(_ id: MemberID) {}
     func roundTripMeasured(to id: MemberID, _ time: Duration) {}

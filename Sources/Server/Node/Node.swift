@@ -289,6 +289,9 @@ package final class Node: Sendable {
         _ = mailbox.offer(.roundTripMeasured(id, time))
     }
 
+    /// A peer's process has probably ended.
+    package func peerGone(_ id: MemberID) { mailbox.post(.gone(id)) }
+
     /// A peer can be reached again.
     package func peerReachable(_ id: MemberID) { mailbox.post(.reachable(id)) }
 

@@ -194,6 +194,7 @@ final class PeerHub {
         if let address = connection.connection?.address {
             for host in context.directory.hosts(of: id) { context.resolver.suggest(address, for: host) }
         }
+        links[id]?.incomingConnectionOpened(run: peer.run)
         // The peer is running, so dial it now instead of waiting for the next attempt.
         links[id]?.heard(peer.peerURLs)
         links[id]?.hurry()
@@ -204,6 +205,7 @@ final class PeerHub {
         accepted[ObjectIdentifier(connection)] = nil
         guard let id = connection.peerID, senders[id] === connection else { return }
         senders[id] = nil
+        links[id]?.incomingConnectionClosed()
         if newcomers.removeValue(forKey: id) != nil { connect(removed: context.directory.removed) }
     }
 

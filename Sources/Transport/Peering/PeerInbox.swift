@@ -17,6 +17,9 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
     /// `PeerTransport.respond`.
     func introduced(_ hello: PeerHello)
+    /// The peer's process has probably ended: both connections have closed and each of its URLs has failed, or another
+    /// process has connected in its place. Called after the last message of the old process.
+    func peerGone(_ id: MemberID)
     /// From now on, messages can be sent to this peer.
     func peerReachable(_ id: MemberID)
     /// The last messages are probably lost, and no message gets through until `peerReachable`. This is the initial

@@ -60,6 +60,11 @@ final class PeerLink: PeerConnectionOwner {
     private var lastTrouble: String?
     /// Exists while the connection is open.
     private var control: ControlLink?
+    /// The process that last connected to this member under the peer's id.
+    private var lastRun: UInt64?
+    /// If so many more attempts fail, the peer is reported as gone. They follow each other without a pause. 0 while there
+    /// is no such doubt.
+    private var attemptsUntilGone = 0
 
     init(_ member: Member, context: PeerContext) {
         id = member.id
@@ -78,7 +83,7 @@ final class PeerLink: PeerConnectionOwner {
 
     // MARK: Membership
 
-    /// Starts the next attempt now, because it will probably succeed.
+    /// Starts the next attempt now, because the peer has probably started or ended.
     func hurry() {
         guard case .waiting(let task) = state else { return }
         task?.cancel()
@@ -112,6 +117,20 @@ final class PeerLink: PeerConnectionOwner {
             connection.close(reason)
         case .dialling, .stopped: break
         }
+    }
+
+    // MARK: The peer's own connection
+
+    func incomingConnectionOpened(run: UInt64) {
+        attemptsUntilGone = 0
+        if let lastRun, lastRun != run { context.inbox.peerGone(id) }
+        lastRun = run
+    }
+
+    /// A proxy can close connections too, so each URL is tried once more as soon as this link is down as well.
+    func incomingConnectionClosed() {
+        attemptsUntilGone = addresses.all.count
+        hurry()
     }
 
     // MARK: Dialling
@@ -162,6 +181,10 @@ final class PeerLink: PeerConnectionOwner {
     /// reported after a while.
     private func failed(_ trouble: String) {
         addresses.failed()
+        if attemptsUntilGone > 0 {
+            attemptsUntilGone -= 1
+            if attemptsUntilGone == 0 { context.inbox.peerGone(id) }
+        }
         retry(trouble)
     }
 
@@ -178,7 +201,7 @@ final class PeerLink: PeerConnectionOwner {
             reportedUnreachable = true
             context.inbox.peerUnreachable(id)
         }
-        let wait = TimeAmount(backoff.next())
+        let wait = attemptsUntilGone > 0 ? .zero : TimeAmount(backoff.next())
         let task = context.loop.assumeIsolated().scheduleTask(in: wait) { [self] in start() }
         state = .waiting(task)
     }
@@ -210,6 +233,7 @@ final class PeerLink: PeerConnectionOwner {
         connection.maxFrameBytes = context.configuration.maxHandshakeBytes
         state = .open(connection)
         openedAt = .now()
+        attemptsUntilGone = 0
         reportedUnreachable = false
         if !wasEverOpen { context.inbox.report(.peerConnected(name)) }
         wasEverOpen = true

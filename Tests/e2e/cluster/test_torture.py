@@ -95,8 +95,8 @@ def test_faulty_disks_and_clocks(tmp_path, binary):
 def test_writes_are_accepted_soon_after_the_leader_was_killed(tmp_path, binary):
     times = failover.failover(tmp_path, trials=5)
     print("\nelection timeouts of %d ms: %s" % (ELECTION, " ".join("%.2f" % t for t in times)))
-    # Five trials show no distribution; a split vote may cost one of them another round.
-    assert times[2] <= 2 and times[-1] <= 5, times
+    # Five trials show no distribution; a busy machine may delay some of them.
+    assert times[2] <= 0.5 and times[-1] <= 5, times
 
 
 # ------------------------------------------------------------------------------------------------- the checker is

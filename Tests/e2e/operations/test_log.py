@@ -164,9 +164,11 @@ def test_the_death_of_a_leader_is_a_story(cluster):
     for member in followers:
         assert told(member, "peer lost", **{"remote-peer-name": name})["reason"]
         lost = told(member, "leader lost", term=term)
-        assert lost["leader-name"] == name and lost["reason"].startswith("no heartbeat for ")
+        assert lost["leader-name"] == name and lost["reason"] == "the connection to the leader was lost"
         elected = told(member, "leader elected", **{"leader-name": successor.name})
         assert elected["term"] > term
+    # The absence that the followers must report.
+    time.sleep(0.5)
     leader.spawn()
     cluster.wait_leader()
     eventually(lambda: len(lines(leader, "ready")) == 2, 10)

@@ -157,6 +157,34 @@ def connections_reset(trial):
     assert trial.connections([leader], followers) >= before + 5
 
 
+def reject_briefly(trial, followers, leader, **fault):
+    """The followers' connections close and their dials fail, as if the leader had died. No member may count a change of leader."""
+    def leader_changes():
+        return [metric(member, "etcd_server_leader_changes_seen_total") for member in trial.cluster.list()]
+
+    changes, connections = leader_changes(), trial.connections([leader], followers)
+    with trial.probing(10):
+        for second in (1, 4, 7):
+            trial.at(second + 0.125)
+            trial.cluster.separate(followers, [leader], both_ways=False, **fault)
+            trial.at(second + 0.325)
+            trial.cluster.heal()
+    assert trial.connections([leader], followers) >= connections + 3
+    assert IS_ETCD or leader_changes() == changes
+
+
+@scenario()
+def leaders_proxy_restarts(trial):
+    leader, *followers = trial.start()
+    reject_briefly(trial, followers, leader, refuse=True)
+
+
+@scenario()
+def one_link_rejects(trial):
+    leader, follower, _ = trial.start()
+    reject_briefly(trial, [follower], leader, cut=True)
+
+
 @scenario(elects=True)
 def rolling_restart(trial):
     members = trial.start()

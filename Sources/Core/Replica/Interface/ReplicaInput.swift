@@ -50,6 +50,8 @@ package enum ReplicaInput: Sendable {
     case receiving(from: MemberID)
     /// A peer has sent its Hello, or has responded to this member's Hello.
     case receivedHello(PeerHello)
+    /// The process that sent a peer's messages so far has probably ended. None of its messages follows, unless that is wrong.
+    case gone(MemberID)
     /// A peer can be reached again.
     case reachable(MemberID)
     /// The connection to a peer failed. The last messages to it are probably lost.

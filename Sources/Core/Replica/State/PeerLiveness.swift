@@ -7,7 +7,7 @@ struct PeerLiveness {
     /// How many round trips to each peer are kept. The transport measures about one in a second.
     static let roundTripSamples = 8
 
-    private var unreachable: [MemberID] = []
+    private(set) var unreachable: [MemberID] = []
     private var heard: [(peer: MemberID, at: Instant)] = []
     private var roundTrips: [(peer: MemberID, recent: [Duration])] = []
 
@@ -42,12 +42,14 @@ struct PeerLiveness {
         }
     }
 
+    mutating func forgetLastHeard(from peer: MemberID) { heard.removeAll { $0.peer == peer } }
+
     mutating func connected(_ peer: MemberID) { unreachable.removeAll { $0 == peer } }
 
     mutating func disconnected(_ peer: MemberID) {
         if isConnected(peer) { unreachable.append(peer) }
         // For membership changes, this peer no longer belongs to the working quorum.
-        heard.removeAll { $0.peer == peer }
+        forgetLastHeard(from: peer)
         roundTrips.removeAll { $0.peer == peer }
     }
 }

@@ -16,6 +16,9 @@ import MoonraftStateMachine
 ///
 /// Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
 struct ProposalTracker {
+    /// So many commands are repeated on a new connection, well below the size of its queue. Older ones have probably arrived.
+    static let maxRepeatedCommands = 2048
+
     /// Commands of this turn, to be proposed or forwarded as one batch.
     private var queued: [QueuedProposal] = []
     /// This leader's own proposals, by index.
@@ -105,6 +108,23 @@ struct ProposalTracker {
             }
         }
         return completed
+    }
+
+    /// Parks the open queries, and returns copies of the commands that the last connection to the leader may have lost.
+    ///
+    /// A copy keeps its number, so the leader accepts it at most once. Each has a message of its own, because the leader
+    /// ignores a message if it knows any of its numbers.
+    mutating func reconnected(from own: MemberID, to leader: MemberID, term: Term) -> [PeerMessage] {
+        for query in takeTagged(where: { request, _ in request.isQuery }) { park(query) }
+        return tagged.keys.sorted().suffix(Self.maxRepeatedCommands).compactMap { number in
+            guard let sent = tagged[number], sent.term == term, case .proposal(let queued) = sent.request else {
+                return nil
+            }
+            let entry = Command.tagged(queued.proposal.entry, tag: EntryTag(run: nextTag.run, number: number).bytes)
+            return .request(
+                PeerRequest(
+                    from: own, to: leader, term: term, run: nextTag.run, number: number, body: .propose([entry])))
+        }
     }
 
     /// The numbers in a response whose requests may still wait.
