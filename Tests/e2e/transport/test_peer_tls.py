@@ -296,3 +296,21 @@ def test_a_new_member_joins_and_gets_its_data_by_tls(secure, authority, tmp_path
         finally:
             settled(client.call, "Cluster.MemberRemove", ID=added.member.ID)
             new.stop()
+
+
+@pytest.mark.moonraft
+@pytest.mark.long
+def test_a_dead_leader_is_not_waited_for_with_tls(tmp_path, binary):
+    members = make(tmp_path, Authority(tmp_path / "ca"))
+    for member in members:
+        member.has_certificates = member.is_secure = True
+        member.flags += ["--election-timeout", "10000"]
+    try:
+        start(members)
+        leader, follower, _ = sorted(members, key=lambda member: member.status().leader != member.id())
+        leader.kill()
+        with follower.client() as client:
+            client.put(b"after", timeout=5)
+    finally:
+        for member in members:
+            member.kill()
