@@ -219,7 +219,9 @@ struct Simulation {
         case 84..<86:
             hosts[target].compact()
             try checkRetained(target)
-        case 86: try? hosts[target].core.transferLeadership(to: random.pick(hosts).core.id)
+        // Only a transfer during a membership change can be postponed, so those get more chances.
+        case 94..<96 where !hosts[target].core.unappliedConfigChanges.isEmpty, 86:
+            try? hosts[target].core.transferLeadership(to: random.pick(hosts).core.id)
         case 87 where step % 2 == 0:
             if let leader = hosts[target].core.leader { hosts[target].core.reportGone(leader, unreachable: []) }
         case 87: hosts[target].core.reportUnreachable(random.pick(hosts).core.id)
