@@ -49,6 +49,7 @@ func sampleMessages(from: MemberID = 0x8e9e_05c5_2164_694d, to: MemberID = 3) ->
         .snapshot(.init(index: 100, term: 4, confState: joint)),
         .snapshot(.init(index: 100, term: 4, confState: ConfState())),
         .newerTerm, .timeoutNow, .readRequest(id: 16384), .readResponse(id: 0, index: 1), .commitOffer(index: 300),
+        .committed(index: .max), .received(index: 128),
     ]
     let requests: [PeerRequest.Body] = [
         .propose([[1, 2, 3], [], [UInt8](repeating: 7, count: 200)]), .propose([]),

@@ -30,6 +30,7 @@ import Testing
             (.appendResponse(.rejected(previous: 5, hintIndex: 6, hintTerm: 7)), 5, [5, 6, 7]),
             (.heartbeatResponse(round: 5), 7, [5]),
             (.snapshot(.init(index: 5, term: 6, confState: state)), 8, lists.flatMap { $0 }),
+            (.committed(index: 5), 14, [5]), (.received(index: 5), 15, [5]),
             (.newerTerm, 9, []), (.timeoutNow, 10, []), (.readRequest(id: 5), 11, [5]),
             (.readResponse(id: 5, index: 6), 12, [5, 6]),
             (.commitOffer(index: 7), 13, [7]),

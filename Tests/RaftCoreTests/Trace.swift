@@ -69,6 +69,10 @@ func trace(_ body: Message.Body) -> String {
         "Snapshot \(metadata.index)@\(metadata.term) \(trace(metadata.confState))"
     case .newerTerm:
         "NewerTerm"
+    case .committed(let index):
+        "Committed \(index)"
+    case .received(let index):
+        "Received \(index)"
     case .timeoutNow:
         "TimeoutNow"
     case .readRequest:

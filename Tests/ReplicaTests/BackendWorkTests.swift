@@ -7,7 +7,7 @@ import Testing
 @Suite struct BackendWorkTests {
     private var work = BackendWork(ReplicaConfiguration(), appliedIndex: 0, compactRevision: 0, now: .second(1))
     private var situation = BackendWork.Situation(
-        isLeader: true, isRepairing: false, stableIndex: 9, hasNewCommit: false)
+        isLeader: true, isRepairing: false, stableIndex: 9, newCommitIndex: nil)
     private let snapshot = SnapshotMetadata(index: 9, term: 2, confState: ConfState())
 
     @Test mutating func aDefragmentationWaitsForACompactionAndItsCommit() {
@@ -50,7 +50,9 @@ import Testing
             SnapshotRequest(to: 2, name: MemberName(id: 2, name: "m2"), entriesBehind: 9, message: message))
         work.schedule.beginCommit(deletions: 0, now: .second(1))
         #expect(work.next(situation) == nil)
-        situation.hasNewCommit = true
+        situation.newCommitIndex = 8
+        #expect(work.next(situation) == nil)
+        situation.newCommitIndex = 9
         #expect(work.next(situation) == .sendSnapshots)
         situation.isLeader = false
         #expect(work.next(situation) == .cancelSnapshots)

@@ -257,7 +257,7 @@ import Testing
         #expect(leader.peerInfo.lineage?.lastWrite?.second == 1_800_000_000)
     }
 
-    @Test func aMemberThatCannotApplyACommittedEntryStopsServingAfterOneRequestTimeout() throws {
+    @Test func aMemberThatCannotStoreACommittedEntryStopsServingAfterOneRequestTimeout() throws {
         let cluster = try Cluster.led()
         cluster.stallDisks(of: [2])
         #expect(try cluster.put("a", by: 1).wasApplied)

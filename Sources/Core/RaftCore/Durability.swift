@@ -23,6 +23,9 @@ struct Durability: Sendable {
         var message: Message
     }
 
+    /// A sync that releases more messages leaves out the redundant ones, because they could overflow the queue to the leader.
+    private static var maxUnmergedMessages: Int { 64 }
+
     /// The hard state in the last batch that was handed out.
     var writtenTerm: Term = 0
     var writtenVote: MemberID = 0
@@ -35,6 +38,7 @@ struct Durability: Sendable {
     var isStalled = false
     /// The highest commit offer of this term's leader. It takes effect as far as the log is durable.
     var commitOffer: LogIndex = 0
+    var earlyApply = EarlyApply()
 
     private var handedOut: UInt64 = 0
     private var acknowledged: UInt64 = 0
@@ -42,6 +46,8 @@ struct Durability: Sendable {
     private var voteSequence: UInt64 = 0
     private var batches: Deque<Batch> = []
     private var held: Deque<Held> = []
+    /// The appends that have arrived since the last sync or the last notice about them.
+    private var unreportedAppends = 0
 
     /// Whether a batch with a new term or vote is in flight.
     var isSyncingVote: Bool { voteSequence > acknowledged }
@@ -85,6 +91,7 @@ struct Durability: Sendable {
             sequence <= handedOut, "batch \(sequence) completed, only \(handedOut) handed out")
         guard sequence > acknowledged else { return nil }
         acknowledged = sequence
+        unreportedAppends = 0
         let open = batches.firstIndex { $0.sequence > sequence } ?? batches.endIndex
         let index = batches[..<open].reduce(0) { max($0, $1.vouchesThrough) }
         batches.removeFirst(open)
@@ -110,6 +117,26 @@ struct Durability: Sendable {
         let open = held.firstIndex { $0.sequence > acknowledged } ?? held.endIndex
         let messages = held[..<open].map(\.message)
         held.removeFirst(open)
-        return messages
+        guard messages.count > Self.maxUnmergedMessages else { return messages }
+        return zip(messages, messages.dropFirst()).filter { !$0.isImplied(by: $1) }.map(\.0) + messages.suffix(1)
+    }
+
+    /// Counts an accepted append, and returns whether the leader must be told of it before the sync. The notices end when half of
+    /// `maxHeld` responses wait, so the leader pauses before one is dropped.
+    mutating func countAppend(noticeInterval: Int, maxHeld: Int) -> Bool {
+        unreportedAppends &+= 1
+        guard unreportedAppends >= noticeInterval else { return false }
+        unreportedAppends = 0
+        return !held.isEmpty && held.count <= maxHeld / 2
+    }
+}
+
+extension Message {
+    /// Whether both acknowledge entries to the same leader, and `later` at least as many.
+    fileprivate func isImplied(by later: Message) -> Bool {
+        guard case .appendResponse(.accepted(let match)) = body,
+            case .appendResponse(.accepted(let laterMatch)) = later.body
+        else { return false }
+        return to == later.to && term == later.term && match <= laterMatch
     }
 }

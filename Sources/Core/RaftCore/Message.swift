@@ -29,6 +29,10 @@ package struct Message: Sendable, Equatable {
         /// next regular heartbeat.
         case heartbeat(commit: LogIndex, round: UInt64)
         case heartbeatResponse(round: UInt64)
+        /// The entry of this term at `index` is committed. The receiver may lack it. There is no response.
+        case committed(index: LogIndex)
+        /// The appends up to `index` have arrived, and wait for the disk. A crash can still lose them.
+        case received(index: LogIndex)
         /// Accompanies the state machine's data, which the host streams separately. The receiving host steps this
         /// message once all data has arrived.
         case snapshot(SnapshotMetadata)

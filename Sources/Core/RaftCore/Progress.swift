@@ -114,6 +114,14 @@ package struct Progress: Sendable {
         return state == .replicate && usable > sentCommit ? usable : nil
     }
 
+    /// Whether `commit` is new to the member, and its entry has been sent but not acknowledged.
+    func needsNotice(of commit: LogIndex) -> Bool {
+        commit > sentCommit && commit > match && commit < next && state == .replicate
+    }
+
+    /// Records that the appends up to `index` have left the network. They are not durable yet.
+    mutating func received(through index: LogIndex) { inflights.markReceived(through: index) }
+
     /// Records that `commit` was sent to the member.
     mutating func reported(commit: LogIndex) { sentCommit = max(sentCommit, commit) }
 
@@ -247,13 +255,15 @@ struct Inflights: Sendable {
     /// Payload bytes in flight. The message that reaches `maxBytes` is still sent; otherwise a large entry could never
     /// be sent.
     private(set) var bytes = 0
+    /// How many of the oldest appends only wait for the member's disk. They count towards `maxBytes`, but not `capacity`.
+    private var receivedCount = 0
 
     init(capacity: Int, maxBytes: Int) {
         self.capacity = capacity
         self.maxBytes = maxBytes
     }
 
-    var count: Int { sent.count }
+    var count: Int { sent.count - receivedCount }
     var isFull: Bool { count >= capacity || bytes >= maxBytes }
 
     mutating func add(_ lastIndex: LogIndex, bytes size: Int) {
@@ -264,11 +274,19 @@ struct Inflights: Sendable {
 
     /// Removes the appends whose entries are all at or below `index`.
     mutating func free(through index: LogIndex) {
-        while let first = sent.first, first.lastIndex <= index { bytes -= sent.removeFirst().bytes }
+        while let first = sent.first, first.lastIndex <= index {
+            bytes -= sent.removeFirst().bytes
+            if receivedCount > 0 { receivedCount -= 1 }
+        }
+    }
+
+    mutating func markReceived(through index: LogIndex) {
+        while receivedCount < sent.count, sent[receivedCount].lastIndex <= index { receivedCount += 1 }
     }
 
     mutating func removeAll() {
         sent.removeAll(keepingCapacity: true)
         bytes = 0
+        receivedCount = 0
     }
 }

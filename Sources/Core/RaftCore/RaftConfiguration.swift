@@ -29,12 +29,13 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// Payload bytes in one append message. A larger single entry is still sent.
     package var maxEntriesBytesPerMessage: Int = 1 << 20
 
-    /// Append messages in flight to one member. At this limit nothing more is sent until one is acknowledged.
+    /// Append messages in flight to one member. At this limit nothing more is sent until one is acknowledged, or
+    /// reported as received.
     package var maxInflightMessages: Int = 256
 
     /// Payload bytes of the append messages in flight to one member. At this limit nothing more is sent until one is
     /// acknowledged, so the last message may exceed it. It must be below `maxRetainedBytes`; otherwise a member that
-    /// merely uses its full window would need a snapshot.
+    /// merely uses its full window would need a snapshot. It also limits how far a member applies ahead of its own disk.
     package var maxInflightBytes: Int = 32 << 20
 
     /// Payload bytes proposed by this leader and not yet handed out for applying. At this limit proposals are
@@ -66,7 +67,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     package var maxPendingReads: Int = 10_000
 
     /// Responses that wait for the disk; further ones are dropped, as if the network had lost them.
-    package var maxHeldMessages: Int = 10_000
+    package var maxHeldMessages: Int = 65_536
 
     /// How much of the leader's own log a learner must have before it can become a voter, in percent (etcd: 90). 0
     /// disables the check.

@@ -64,8 +64,10 @@ extension RaftCore {
 
     private var isBatchDue: Bool { durability.isBatchRequired || (hasUnwrittenState && !isGathering) }
 
+    private var deliverableIndex: LogIndex { min(commitIndex, max(log.stableIndex, durability.earlyApply.lastIndex)) }
+
     private var hasDeliverableEntries: Bool {
-        pendingInstall == nil && !isHalted && min(commitIndex, log.stableIndex) > deliveredIndex
+        pendingInstall == nil && !isHalted && deliverableIndex > deliveredIndex
     }
 
     private mutating func takeBatch() -> PersistBatch? {
@@ -80,7 +82,7 @@ extension RaftCore {
     private mutating func takeCommitted() -> [Entry] {
         guard hasDeliverableEntries else { return [] }
         let entries = log.entries(
-            from: deliveredIndex + 1, through: min(commitIndex, log.stableIndex),
+            from: deliveredIndex + 1, through: deliverableIndex,
             maxBytes: configuration.maxCommittedBytesPerReady)
         deliveredIndex += UInt64(entries.count)
         if uncommittedBytes > 0 {

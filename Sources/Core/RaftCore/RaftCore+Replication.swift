@@ -46,6 +46,10 @@ extension RaftCore {
 
     /// Sends the commit index to the member at `position`, if the member does not know it yet.
     mutating func announceCommit(at position: Int) {
+        if policy.sendsNotices, progress[position].needsNotice(of: commitIndex), hasCommittedInTerm {
+            progress[position].reported(commit: commitIndex)
+            return sendNow(.committed(index: commitIndex), to: progress[position].id, term: term)
+        }
         guard let commit = progress[position].commitNews(commitIndex) else { return }
         progress[position].reported(commit: commit)
         sendNow(.heartbeat(commit: commit, round: 0), to: progress[position].id, term: term)
@@ -176,6 +180,7 @@ extension RaftCore {
         // After `lastNew` this log may still differ from the leader's.
         raiseCommit(to: min(request.commit, lastNew))
         respond(.accepted(match: lastNew), to: leader)
+        reportReceived(index: lastNew, to: leader)
     }
 
     /// Responds to the leader's heartbeat. The response promises nothing about the log, so it need not wait for a slow

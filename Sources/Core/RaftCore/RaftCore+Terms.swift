@@ -36,7 +36,7 @@ extension RaftCore {
                 && metadata.confState.isWellFormed && !metadata.confState.voters.isEmpty
         case .readResponse(_, let index), .commitOffer(let index):
             isSound = index <= maxIndex
-        case .heartbeatResponse, .newerTerm, .timeoutNow, .readRequest:
+        case .heartbeatResponse, .newerTerm, .timeoutNow, .readRequest, .committed, .received:
             isSound = true
         }
         guard isSound else { throw .malformed }
@@ -64,7 +64,7 @@ extension RaftCore {
         case .append, .heartbeat, .snapshot:
             becomeFollower(term: message.term, leader: message.from)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
-            .readRequest, .readResponse, .commitOffer:
+            .readRequest, .readResponse, .commitOffer, .committed, .received:
             // Only members may send these messages. A removed member may have a higher term, which must not depose
             // the leader.
             guard position(of: message.from) != nil else { return false }
@@ -87,7 +87,7 @@ extension RaftCore {
                 isPreVote: request.isPreVote, isGranted: false, known: commitPoint)
             sendWhenDurable(.voteResponse(rejection), to: message.from, term: term)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
-            .readRequest, .readResponse, .commitOffer:
+            .readRequest, .readResponse, .commitOffer, .committed, .received:
             break
         }
     }

@@ -20,7 +20,7 @@
 //  4. Apply `Ready.committed` in order. Pass each `configChange` entry to `applyConfigChange(_:at:)` when its
 //     turn comes; pass nil if the host rejects it or cannot decode it, by a rule that every member shares.
 //     Then report progress with `applied(to:)`. The effects of an entry may become durable before or after
-//     that report, but never before the entry was handed out here.
+//     that report, but never before the entry was handed out here, and never before `log.stableIndex` has reached it.
 //  5. Sending snapshots. A `snapshot` message carries metadata for the applied index that was reported last.
 //     Stream the state machine's data with it. The host may replace the metadata by those of a later applied
 //     index. Always call `snapshotReported(to:succeeded:)` when the transfer ends.
@@ -205,6 +205,10 @@ package struct RaftCore: Sendable {
             try handleAppendResponse(response, from: from)
         case .heartbeatResponse(let round):
             try handleHeartbeatResponse(round: round, from: from)
+        case .committed(let index):
+            handleCommitted(index: index, from: from)
+        case .received(let index):
+            handleReceived(index: index, from: from)
         case .timeoutNow:
             if role == .follower, !isHalted, leader == nil || leader == from {
                 if hasUnappliedCommittedChange { postponedCampaign = .transfer }

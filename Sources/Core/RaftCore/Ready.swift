@@ -43,7 +43,7 @@ package struct Ready: Sendable, Equatable {
     package var persist: PersistBatch?
     /// Send these now and in order, without waiting for `persist`.
     package var messages: [Message] = []
-    /// Apply these in order. They are committed, and durable on this member.
+    /// Apply these in order. They are committed. Without `RaftCore.applyEarly`, they are also durable on this member.
     package var committed: [Entry] = []
     package var readStates: [ReadState] = []
     /// Contexts of read requests that will not be served because the leader changed.

@@ -15,4 +15,6 @@ package struct ReplicationPolicy: Sendable {
     package var commitOffers = CommitOffers.off
     /// Whether a heartbeat round for reads may begin while another is in flight.
     package var overlapsReadRounds = false
+    /// Whether to send the messages of RaftCore+SlowDisk.swift. All members must know them.
+    package var sendsNotices = false
 }

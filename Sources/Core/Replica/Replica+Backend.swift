@@ -54,11 +54,15 @@ extension Replica {
         }
     }
 
-    /// Hands everything applied to the backend. No commit may be in progress.
+    /// Hands everything applied to the backend, as soon as the log has it. No commit may be in progress.
     func commitBackend(_ now: Instant) {
         guard let pending = machine.freeze() else { return report(backend.schedule.skipCommit(now: now)) }
-        backend.schedule.beginCommit(deletions: pending.deletedRevisions.count, now: now)
-        effects.commit = pending
+        backend.beginCommit(pending, now: now)
+        handOutCommit(now)
+    }
+
+    func handOutCommit(_ now: Instant) {
+        if let pending = backend.takeCommit(stableIndex: raft.log.stableIndex, now: now) { effects.commit = pending }
     }
 
     func backendCommitted(_ pending: PendingCommit, now: Instant) {
@@ -76,11 +80,12 @@ extension Replica {
         completion.waiters.forEach(complete)
     }
 
-    /// The changes that are not in the backend yet, for the last commit before the process ends.
+    /// The next of the last commits before the process ends.
     ///
-    /// - Returns: nil when everything is committed, or when the host has given up the commit before.
-    package func lastCommit() -> PendingCommit? {
-        awaitsSnapshot || isCommitting ? nil : machine.freeze()
+    /// - Returns: nil when everything is committed, when the log lacks the entries, or when the host has given up the commit before.
+    package func takeRemainingCommit(now: Instant) -> PendingCommit? {
+        if !awaitsSnapshot, !isCommitting { commitBackend(now) }
+        return effects.commit.take()
     }
 
     // MARK: Jobs
@@ -89,7 +94,7 @@ extension Replica {
         backend.next(
             BackendWork.Situation(
                 isLeader: raft.role == .leader, isRepairing: isRepairing, stableIndex: raft.log.stableIndex,
-                hasNewCommit: effects.commit != nil))
+                newCommitIndex: effects.commit?.appliedIndex))
     }
 
     func begin(_ job: BackendWork.Job, now: Instant) {
@@ -97,6 +102,7 @@ extension Replica {
         case .install: effects.install = backend.beginInstallation()
         case .sendSnapshots:
             if effects.commit == nil { commitBackend(now) }
+            if backend.isCommitWaitingForLog { return }
             effects.snapshots += backend.outgoingSnapshots.takeQueued()
             paceSnapshots(now)
         case .cancelSnapshots:
@@ -106,6 +112,7 @@ extension Replica {
         case .defragment:
             // Commit first, so that the deletions of the last compaction are included.
             if effects.commit == nil { commitBackend(now) }
+            if backend.isCommitWaitingForLog, backend.schedule.isCommittingDeletions { return }
             backend.beginDefragmentation()
             effects.defragment = true
         }

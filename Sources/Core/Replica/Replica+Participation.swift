@@ -32,8 +32,8 @@ extension Replica {
         return machine.isUnused ? .forming : .yes
     }
 
-    /// Whether the disk has completed nothing for longer than a request may take. Entries are applied only when they are
-    /// durable in the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
+    /// Whether the disk has completed nothing for longer than a request may take. Only a limited number of entries are
+    /// applied ahead of the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
     /// voter have nowhere else to go.
     var isStalled: Bool {
         let backlogSince = backend.blockingSince(lastIndex: raft.lastIndex)
@@ -43,7 +43,8 @@ extension Replica {
 
     /// Whether the cluster works without this stalled member. If all disks hang, its data is as new as any.
     private var isLeftBehind: Bool {
-        guard let since = ticker.diskSilentSince, raft.commitIndex == raft.appliedIndex else { return true }
+        guard let since = ticker.diskSilentSince, raft.commitIndex == min(raft.appliedIndex, raft.log.stableIndex)
+        else { return true }
         // Stalled members do not respond to heartbeats, so a leader that lasts has a quorum of working disks.
         return raft.leader != nil && ticker.lastTick > since + configuration.requestTimeout * 2
     }

@@ -150,7 +150,7 @@ package final class Replica {
             liveness.disconnected(peer)
             raft.reportUnreachable(peer)
         case .roundTripMeasured(let peer, let time): liveness.measured(roundTrip: time, to: peer)
-        case .persisted(let sequence): persisted(sequence)
+        case .persisted(let sequence): persisted(sequence, now: now)
         case .syncMeasured(let time): leadership.succession.own.measured(syncTime: time)
         case .backendCommitted(let pending): backendCommitted(pending, now: now)
         case .diskMeasured(let room): effects.logEvents += backend.disk.measured(room)
@@ -207,16 +207,24 @@ package final class Replica {
         do throws(StepError) {
             try raft.step(message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
+            applyEarly()
         } catch {
             statistics.rejectedMessages &+= 1
             stepFailed(error, from: message.from)
         }
     }
 
-    private func persisted(_ sequence: UInt64) {
+    private func persisted(_ sequence: UInt64, now: Instant) {
         raft.persisted(through: sequence)
         ticker.persisted(through: sequence)
         backend.persisted(through: sequence)
+        handOutCommit(now)
+        applyEarly()
+    }
+
+    /// A full disk needs its commits to free space, so they must not come to wait for a log that has none.
+    private func applyEarly() {
+        if raft.commitIndex > raft.log.stableIndex, !backend.disk.room.isFull { raft.applyEarly { $0.mayApplyEarly } }
     }
 
     // MARK: Effects

@@ -257,7 +257,6 @@ package final class Node: Sendable {
         scrubber.stop()
         hashes.stop()
         backend.stop()
-        writer.stop()
         let isDamaged = status.isDamaged.load(ordering: .relaxed)
         disk.close(isDamaged: isDamaged)
         return isDamaged ? nil : disk.lineage

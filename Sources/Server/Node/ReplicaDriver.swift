@@ -444,7 +444,7 @@ final class ReplicaDriver {
 
     // MARK: Stop
 
-    /// Completes all waiting requests and commits everything applied to the backend.
+    /// Completes all waiting requests, closes the log, and commits everything applied to the backend.
     func finish() {
         var rest: [ReplicaInput] = []
         parts.mailbox.takeAll(into: &rest)
@@ -456,16 +456,25 @@ final class ReplicaDriver {
         flushOutputs()
         // Frozen changes exist only in this commit. Without it they would be missing from the backend, although the
         // last commit's applied index covers them.
-        if let commit = effects.commit { parts.backend.commit(commit) }
-        parts.backend.drain()
-        rest.removeAll()
-        parts.mailbox.takeAll(into: &rest)
-        for input in rest {
-            if case .backendCommitted = input { replica.handle(input, now: now) }
-        }
-        if let last = replica.lastCommit() {
-            parts.backend.commit(last)
+        var commit = effects.commit
+        // Entries may have been applied ahead of the log, and the backend must not get them first.
+        if let batch = effects.persist, !effects.applied.isEmpty { parts.log.persist(batch, then: nil) }
+        parts.log.stop()
+        repeat {
+            if let commit { parts.backend.commit(commit) }
             parts.backend.drain()
+            handleDiskCompletions(now)
+            commit = replica.takeRemainingCommit(now: now)
+        } while commit != nil
+    }
+
+    private func handleDiskCompletions(_ now: Instant) {
+        parts.mailbox.takeAll(into: &inputs)
+        for input in exchange(&inputs, with: []) {
+            switch input {
+            case .persisted, .backendCommitted: replica.handle(input, now: now)
+            default: break
+            }
         }
     }
 }

@@ -179,16 +179,16 @@ extension PeerMessage {
     ///
     /// A heartbeat carries no commit index beyond what its receiver has acknowledged, and a read waits until its index
     /// is applied. But appends continue each other, a leader rejects a proposal that arrives after a later one, and the
-    /// target of `timeoutNow` needs the entries that were sent before.
+    /// target of `timeoutNow` or `committed` needs the entries that were sent before.
     var mayOvertake: Bool {
         // A lease would expire while its renewal waits behind large values.
         if case .request(let request) = self, case .renewLease = request.body { return true }
         if case .response(let response) = self, case .leaseRenewed = response.body { return true }
         guard case .raft(let message) = self else { return false }
         switch message.body {
-        case .append, .snapshot, .timeoutNow, .commitOffer: return false
+        case .append, .snapshot, .timeoutNow, .commitOffer, .committed: return false
         case .heartbeat, .heartbeatResponse, .appendResponse, .voteRequest, .voteResponse, .newerTerm, .readRequest,
-            .readResponse:
+            .readResponse, .received:
             return true
         }
     }

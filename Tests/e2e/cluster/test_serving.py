@@ -43,13 +43,39 @@ def test_a_member_whose_disk_hangs_sends_its_clients_away_and_returns_with_the_d
         watch.open(b"key/000")
         with fault(hung, "stall-member"):
             written = write(healthy[0], b"key/")
-            holder.interrupt()
             assert watch.ended(PATIENCE)[0] == "UNAVAILABLE"
             hung.serves_nobody("stalled", "this member has stopped applying")
+            holder.interrupt()
             assert waiter.lines(1, PATIENCE)[0].startswith("job/")
             assert all(member.is_ready() for member in healthy)
     assert site.settle(3) == ids and hung.serving_state() == "serving"
     assert read(hung, b"key/") == written and alarms(hung) == set()
+
+
+@pytest.mark.skipif(COMPILER is None, reason="no C compiler")
+@pytest.mark.parametrize("is_killed", [pytest.param(False, marks=pytest.mark.long), True], ids=["stopped", "killed"])
+def test_a_member_serves_ahead_of_its_disk_and_starts_again_afterwards(tmp_path, library, is_killed):  # noqa: F811
+    site = Site(tmp_path)
+    for member in site:
+        member.env["LD_PRELOAD"] = str(library)
+    ids = site.form(3)
+    slow = site.roles()[1]
+    written = write(slow, b"key/")
+    with fault(slow, "stall-member"):
+        with slow.client() as client, client.watch() as watch:
+            watch.open(b"key/early")
+            client.put(b"key/early", b"value")
+            assert client.range(b"key/early").kvs and watch.events(1)
+            client.grant(60, ID=7)
+            assert client.keep_alive(7)[0].TTL == 60
+        if is_killed:
+            slow.kill()
+        else:
+            slow.process.terminate()
+    assert is_killed or slow.process.wait(PATIENCE) == 0
+    slow.spawn()
+    assert site.settle(3) == ids
+    assert read(slow, b"key/") == {**written, b"key/early": b"value"} and alarms(slow) == set()
 
 
 @pytest.mark.long

@@ -26,6 +26,8 @@
 //   11 read request       n id
 //   12 read response      n id, n index
 //   13 commit offer       n index; from feature level 0.7 on
+//   14 committed          n index; from feature level 0.7 on
+//   15 received           n index; from feature level 0.7 on
 //
 //   Requests begin with n term, n run, n number:
 //   16 propose            data*
@@ -138,6 +140,7 @@ extension PeerMessage {
     enum Kind: UInt8 {
         case voteRequest = 1, voteResponse, append, appendAccepted, appendRejected, heartbeat
         case heartbeatResponse, snapshot, newerTerm, timeoutNow, readRequest, readResponse, commitOffer
+        case committed, received
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
         case rejected = 24, leaseRenewed, leaseStatus
         case diverged = 42, repairRequest
@@ -147,7 +150,8 @@ extension PeerMessage {
         var family: Family {
             switch self {
             case .voteRequest, .voteResponse, .append, .appendAccepted, .appendRejected, .heartbeat,
-                .heartbeatResponse, .snapshot, .newerTerm, .timeoutNow, .readRequest, .readResponse, .commitOffer:
+                .heartbeatResponse, .snapshot, .newerTerm, .timeoutNow, .readRequest, .readResponse, .commitOffer,
+                .committed, .received:
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
@@ -169,6 +173,8 @@ extension PeerMessage {
             case .appendResponse(.rejected): .appendRejected
             case .heartbeat: .heartbeat
             case .heartbeatResponse: .heartbeatResponse
+            case .committed: .committed
+            case .received: .received
             case .snapshot: .snapshot
             case .newerTerm: .newerTerm
             case .timeoutNow: .timeoutNow

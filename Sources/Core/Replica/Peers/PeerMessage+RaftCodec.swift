@@ -43,6 +43,8 @@ extension PeerMessage {
             writer.varint(round)
         case .heartbeatResponse(let round):
             writer.varint(round)
+        case .committed(let index), .received(let index):
+            writer.varint(index)
         case .snapshot(let metadata):
             writer.varint(metadata.index)
             writer.varint(metadata.term)
@@ -92,6 +94,10 @@ extension PeerMessage {
             return .heartbeat(commit: try reader.varint(), round: try reader.varint())
         case .heartbeatResponse:
             return .heartbeatResponse(round: try reader.varint())
+        case .committed:
+            return .committed(index: try reader.varint())
+        case .received:
+            return .received(index: try reader.varint())
         case .snapshot:
             return .snapshot(try snapshotMetadata(&reader))
         case .newerTerm:

@@ -24,6 +24,11 @@ struct OutgoingSnapshots {
 
     var hasQueued: Bool { !queued.isEmpty }
 
+    /// Whether a backend with this applied index is recent enough for all queued snapshots.
+    func areCovered(by index: LogIndex) -> Bool {
+        queued.allSatisfy { if case .snapshot(let asked) = $0.message.body { asked.index <= index } else { true } }
+    }
+
     mutating func enqueue(_ request: SnapshotRequest) { queued.append(request) }
 
     mutating func takeQueued() -> [SnapshotRequest] {

@@ -138,6 +138,9 @@ struct BackendSchedule {
         committingWaiters += covered
     }
 
+    /// The wait for the log does not count against the backend.
+    mutating func commitHandedOut(now: Instant) { committingSince = now }
+
     /// Takes the place of a commit if the backend already has everything.
     mutating func skipCommit(now: Instant) -> Completion {
         Completion(waiters: takeCoveredWaiters(), logEvent: isCompacting ? nil : endCompaction(now: now))

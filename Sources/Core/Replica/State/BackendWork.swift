@@ -1,5 +1,6 @@
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// All work on the backend, and the rules by which one kind waits for another.
 ///
@@ -7,6 +8,8 @@ import MoonraftRaftCore
 ///   wait for the commit in progress. The snapshot has priority, because this member needs it.
 /// - A defragmentation waits for the end of a compaction; otherwise it would copy records that are about to be deleted.
 /// - An outgoing snapshot needs a commit of everything applied, and only one commit runs at a time.
+/// - A commit waits until its entries are durable in the log, so recovery never finds a backend that is ahead of the log. It is
+///   frozen before that wait, because under load a slow log never reaches the applied index.
 struct BackendWork {
     enum Job {
         case install
@@ -22,8 +25,8 @@ struct BackendWork {
         var isRepairing: Bool
         /// The log is durable up to this index.
         var stableIndex: LogIndex
-        /// Whether the host will get a commit together with the job.
-        var hasNewCommit: Bool
+        /// The applied index of the commit that the host will get together with the job; nil if it gets none.
+        var newCommitIndex: LogIndex?
     }
 
     // These three keep their own state private.
@@ -31,6 +34,8 @@ struct BackendWork {
     var schedule: BackendSchedule
     var outgoingSnapshots: OutgoingSnapshots
 
+    /// The commit in progress, until the host gets it.
+    private var frozenCommit: PendingCommit?
     private(set) var installation: Installation?
     private let maxDefragmentationWaiters: Int
     /// The requests that the next defragmentation completes, and those that the running one does.
@@ -63,10 +68,27 @@ struct BackendWork {
         if isFileIdle, installation?.mayLoad(stableIndex: situation.stableIndex) == true { return .install }
         if outgoingSnapshots.hasQueued {
             if awaitsSnapshot || !situation.isLeader { return .cancelSnapshots }
-            if !schedule.isCommitting || situation.hasNewCommit { return .sendSnapshots }
+            if !schedule.isCommitting { return .sendSnapshots }
+            if let index = situation.newCommitIndex, outgoingSnapshots.areCovered(by: index) { return .sendSnapshots }
         }
         if !nextDefragmentation.isEmpty, isFileIdle, !awaitsSnapshot, !schedule.isCompacting { return .defragment }
         return nil
+    }
+
+    // MARK: Commits
+
+    @inline(__always) var isCommitWaitingForLog: Bool { frozenCommit != nil }
+
+    mutating func beginCommit(_ pending: PendingCommit, now: Instant) {
+        schedule.beginCommit(deletions: pending.deletedRevisions.count, now: now)
+        frozenCommit = pending
+    }
+
+    /// The commit that the host may write, now that the log is durable up to `stableIndex`.
+    mutating func takeCommit(stableIndex: LogIndex, now: Instant) -> PendingCommit? {
+        guard let index = frozenCommit?.appliedIndex, index <= stableIndex else { return nil }
+        schedule.commitHandedOut(now: now)
+        return frozenCommit.take()
     }
 
     // MARK: Back-pressure
@@ -78,7 +100,8 @@ struct BackendWork {
 
     /// Since when a commit has kept this member from taking entries; nil if none does.
     @inline(__always) func blockingSince(lastIndex: LogIndex) -> Instant? {
-        schedule.isBacklogFull || disk.missedCommit > lastIndex ? schedule.committingSince : nil
+        guard schedule.isBacklogFull || disk.missedCommit > lastIndex, !isCommitWaitingForLog else { return nil }
+        return schedule.committingSince
     }
 
     // MARK: Installing a snapshot

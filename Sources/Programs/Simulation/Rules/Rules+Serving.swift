@@ -71,13 +71,13 @@ extension Simulation {
             replica.serving != .otherHistory, "member \(member.id) has conceded, and changes the membership")
     }
 
-    /// A member whose disk does not respond stops serving within the time of a request, if it cannot apply what
+    /// A member whose disk does not respond stops serving within the time of a request, if it cannot store what
     /// is committed. Call it after a turn.
     func checkStall(of member: SimulatedMember, _ process: MemberProcess) {
         let replica = process.replica
         guard let since = process.stalledSince, now < member.stalledUntil,
             clock(process) > process.clock.uptime(at: since) + knobs.requestTimeout + 2 * knobs.tick,
-            !replica.isSoleVoter, replica.commitIndex > replica.machine.appliedIndex
+            !replica.isSoleVoter, replica.commitIndex > min(replica.machine.appliedIndex, replica.raft.log.stableIndex)
         else { return }
         if replica.serving == .stalled { marks.add(.stalled) }
         checker.require(
