@@ -95,7 +95,7 @@ import Testing
         try scenario.play("cut 2\ntick 1 5")
         #expect(scenario[1].core.transferCandidates.isEmpty)
         try scenario.play("heal\ntick 1\nquietly")
-        #expect(scenario[1].core.transferCandidates.map(\.id) == [2])
+        #expect(scenario[1].core.transferCandidates.map(\.id) == [2, 3])
     }
 
     @Test func aHaltedLeaderAlsoHandsOverToAVoterOnTheWayOut() throws {
