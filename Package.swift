@@ -58,6 +58,7 @@ let package = Package(
             linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat")]),
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
+        .systemLibrary(name: "CMoonraftLZ4", path: "Sources/System/CLZ4"),
         .target(
             name: "CMoonraftLua", path: "Sources/System/CLua",
             exclude: ["schema"],
@@ -157,7 +158,8 @@ let package = Package(
         .target(
             name: "MoonraftStorage",
             dependencies: [
-                "CMoonraftLMDB", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
+                "CMoonraftLMDB", "CMoonraftLZ4", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftDisk",
+                "MoonraftKVCodec",
                 deque,
             ],
             path: "Sources/Core/Storage",

@@ -10,7 +10,7 @@
 set -euo pipefail
 
 build=(liblua5.4-dev liblmdb-dev libnghttp2-dev libpcre2-dev zlib1g-dev libzstd-dev libcrypt-dev libssl-dev
-    libcurl4-openssl-dev libexpat1-dev libyaml-dev libjs-dygraphs g++ git ca-certificates)
+    libcurl4-openssl-dev libexpat1-dev libyaml-dev liblz4-dev libjs-dygraphs g++ git ca-certificates)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The two libraries are for rsyslog.
 test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libnss3-tools libestr0 libfastjson4 protobuf-compiler

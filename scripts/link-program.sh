@@ -18,7 +18,7 @@ clang -O2 -c deploy/program.c -o "$work/program.o"
 # The program contains LMDB, because the system's may have another file format. The linker finds this copy first.
 cp "$(clang -print-file-name=liblmdb.a)" "$work/"
 swiftc -L "$work" -static-stdlib -emit-executable -o "$program" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
-    -lcrypt -lcrypto -lcurl -lexpat -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lyaml -lz -lzstd \
+    -lcrypt -lcrypto -lcurl -lexpat -llmdb -llua5.4 -llz4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lyaml -lz -lzstd \
     2>"$work/linker.log" ||
     { cat "$work/linker.log"; exit 1; }
 if [[ "$(ldd "$program")" == *liblmdb* ]]; then

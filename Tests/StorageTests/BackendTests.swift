@@ -309,7 +309,7 @@ extension BackendReader {
         }
         #expect(mdb_txn_commit(transaction) == 0)
         let path = temporary.path + "/newer"
-        #expect(throws: BackendError.unsupportedFormat(path: path, found: 9, supported: 3)) {
+        #expect(throws: BackendError.unsupportedFormat(path: path, found: 9, supported: 4)) {
             try open("newer")
         }
         let damaged = temporary.path + "/damaged"

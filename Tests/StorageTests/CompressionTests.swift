@@ -34,8 +34,8 @@ import Testing
 
     private func version(_ backend: Backend) -> UInt32? { backend.environment.summary.withLock { $0?.version } }
 
-    private func rebuild(_ backend: Backend, mayBeginCompression: Bool = false) throws {
-        let rebuild = try BackendRebuild(of: backend, mayBeginCompression: mayBeginCompression)
+    private func rebuild(_ backend: Backend, allowing compression: Compression = .plain) throws {
+        let rebuild = try BackendRebuild(of: backend, allowing: compression)
         while try rebuild.copyRecords(maxBytes: 1 << 20) > 0 {}
         try rebuild.copyState()
         try rebuild.takePlace()
@@ -65,12 +65,13 @@ import Testing
         #expect(plain == ["key-2": false, "key-3": true, "key-4": false])
     }
 
-    @Test func readsScansWalksAndHashesSeeThePlainRecords() throws {
-        try open().append(values: values)
+    @Test(arguments: [Compression.zstd, .lz4])
+    func readsScansWalksAndHashesSeeThePlainRecords(compression: Compression) throws {
+        try open().append(values: values, allowing: compression)
         let backend = try open()
         let plain = try open("plain", compression: false)
         try plain.append(values: values)
-        #expect([version(plain), version(backend)] == [2, 3])
+        #expect([version(plain), version(backend)] == [2, compression.rawValue])
         #expect(try scanned(backend) == records)
         #expect(try backend.hash() == plain.hash())
 
@@ -88,10 +89,10 @@ import Testing
 
     @Test func aFileStaysReadableForEarlierReleasesUntilCompressionMayBegin() throws {
         let backend = try open()
-        try backend.append(values: values, mayBeginCompression: false)
+        try backend.append(values: values, allowing: .plain)
         try rebuild(backend)
         #expect(version(backend) == 2)
-        try rebuild(backend, mayBeginCompression: true)
+        try rebuild(backend, allowing: .zstd)
         #expect(version(backend) == 3)
         #expect(try scanned(backend) == records)
     }
@@ -100,21 +101,82 @@ import Testing
         try open().append(values: values)
         let backend = try open(compression: compression)
         try rebuild(backend)
-        #expect(version(backend) == (compression ? 3 : 2))
+        #expect(version(backend) == (compression ? 4 : 2))
         #expect(try scanned(backend) == records)
+    }
+
+    @Test func recordsOfZstdStayReadableBesideThoseOfLZ4() throws {
+        let value = StoredRecords.text(3_000)
+        try open().append(values: [value], allowing: .zstd)
+        let backend = try open()
+        try backend.update(allowing: .lz4) { transaction throws(BackendError) in
+            try transaction.put(.key, StoredRecords.key(3), StoredRecords.record(3, value: value), append: true)
+        }
+        try rebuild(backend)
+        #expect(version(backend) == 4)
+        #expect(try scanned(backend, decompresses: false).map(\.first) == [0, 1])
+        #expect(try scanned(backend) == [2, 3].map { StoredRecords.record($0, value: value) })
+    }
+
+    @Test(arguments: [Compression.plain, .zstd, .lz4])
+    func aScanWithoutValuesGivesTheChecksumOfThePlainRecords(compression: Compression) throws {
+        try open().append(values: values, allowing: compression)
+        let reader = try open().makeReader()
+        try reader.renew()
+        var checksum: UInt32 = 7
+        var lengths: [Int] = []
+        try reader.scan(.key, valuesOf: { _ in false }) { _, record in
+            guard let extended = reader.extend(checksum, with: record) else { return false }
+            checksum = extended.checksum
+            lengths.append(extended.bytes)
+            return true
+        }
+        #expect(checksum == records.reduce(7) { moonraft_crc32c($0, $1, $1.count) })
+        #expect(lengths == records.map(\.count))
+    }
+
+    @Test func lz4RefersToTheDictionary() throws {
+        let codec = RecordCodec()
+        let record = StoredRecords.record(2, value: Array(CompressionDictionary.bytes.prefix(600)))
+        let stored = try #require(record.withUnsafeBytes { codec.compress($0, with: .lz4).map(Array.init) })
+        #expect(stored.count < 60)
+        #expect(stored.withUnsafeBytes { codec.plain($0).map(Array.init) } == record)
+    }
+
+    @Test(arguments: [(1_000, 600), (3_000, 2_000), (4_060, 2_000), (10_000, 5_000)])
+    func lz4MustSaveTwoFifthsOfTheSpaceOrHalfOfTheBytes(plain: Int, longest: Int) {
+        #expect(Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest))
+        #expect(!Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest + 1))
+    }
+
+    @Test(arguments: [(16, 1_000, 0), (17, 1_000, 7), (17, 8_000, 0)])
+    func valuesAreSkippedAfterManyFailuresUntilOneSucceeds(failures: Int, valueBytes: Int, skipped: Int) {
+        let codec = RecordCodec()
+        func compresses(_ value: [UInt8]) -> Bool {
+            StoredRecords.record(2, value: value).withUnsafeBytes { codec.compress($0, with: .lz4) != nil }
+        }
+        for _ in 0..<failures { #expect(!compresses(StoredRecords.noise(1_000))) }
+        for number in 0..<10 { #expect(compresses(StoredRecords.text(valueBytes)) == (number >= skipped)) }
+    }
+
+    @Test func aRecordWithFieldsInAnotherOrderStaysAsItIs() {
+        let canonical = StoredRecords.record(2, value: StoredRecords.text(3_000))
+        let leaseFirst = Array(canonical.suffix(2) + canonical.dropLast(2))
+        #expect(leaseFirst.withUnsafeBytes { RecordCodec().compress($0, with: .lz4) == nil })
     }
 
     @Test func aRecordWithAnUnknownFieldStaysAsItIs() {
         let record = StoredRecords.record(2, value: StoredRecords.text(3_000)) + [0x38, 1]
-        #expect(record.withUnsafeBytes { RecordCodec().compress($0) == nil })
+        #expect(record.withUnsafeBytes { RecordCodec().compress($0, with: .lz4) == nil })
     }
 
-    @Test func aDamagedCompressedValueStillNamesItsKey() throws {
-        try open().append(values: [StoredRecords.text(3_000)])
+    @Test(arguments: [Compression.zstd, .lz4])
+    func aDamagedCompressedValueStillNamesItsKey(compression: Compression) throws {
+        try open().append(values: [StoredRecords.text(3_000)], allowing: compression)
         let path = URL(fileURLWithPath: BackendFiles.data(temporary.path + "/db"))
         var file = try Data(contentsOf: path)
-        let frame = try #require(file.range(of: Data([0x28, 0xB5, 0x2F, 0xFD])))
-        file[frame.upperBound + 8] ^= 1
+        let literals = try #require(file.range(of: Data("defgh".utf8)))
+        file[literals.lowerBound] ^= 1
         try file.write(to: path)
 
         let reader = try open().makeReader()
@@ -130,9 +192,10 @@ import Testing
         }
     }
 
-    @Test func aRecordThatStatesAWrongLengthIsRejected() throws {
+    @Test(arguments: [Compression.zstd, .lz4])
+    func aRecordThatStatesAWrongLengthIsRejected(compression: Compression) throws {
         let codec = RecordCodec()
-        let stored = try #require(records[6].withUnsafeBytes { codec.compress($0).map(Array.init) })
+        let stored = try #require(records[6].withUnsafeBytes { codec.compress($0, with: compression).map(Array.init) })
         for position in 1...4 {
             var changed = stored
             changed[position] ^= 0x10

@@ -15,7 +15,7 @@ import Testing
     private func coldReader() throws -> (reader: BackendReader, isEvicted: Bool) {
         let path = temporary.path + "/db"
         let values = (0..<Self.count).map { [UInt8](repeating: 1, count: $0 % 10 == 0 ? 9_000 : 900) }
-        try Backend(path: path).append(values: values, mayBeginCompression: false)
+        try Backend(path: path).append(values: values, allowing: .plain)
         let backend = try Backend(path: path, checksRecords: false)
         posix_fadvise(backend.environment.descriptor, 0, 0, POSIX_FADV_DONTNEED)
         let reader = try backend.makeReader()
@@ -74,17 +74,29 @@ import Testing
         #expect(try eventually(isComplete))
     }
 
-    @Test func aPageThatWasFoundInMemoryIsRememberedForOnePeriod() {
+    @Test func aPageThatWasFoundInMemoryIsRememberedForOnePeriod() throws {
+        let bytes = 20 * PageCache.pageBytes
+        let map = try #require(mmap(nil, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0))
+        defer { munmap(map, bytes) }
+        map.storeBytes(of: 1, toByteOffset: 17 * PageCache.pageBytes, as: UInt8.self)
         let cache = PageCache(memoryBytes: 1 << 20)
         let pages = ResidentPages()
         let start = Instant.distantPast + .seconds(1)
         let remembered = [0, 500, 1_000].map { (milliseconds: Int) in
             cache.update(now: start + .milliseconds(milliseconds), fileBytes: 0)
             pages.forget(before: cache.period)
-            defer { pages.insert(7) }
-            return pages.contains(7)
+            defer { madvise(map, bytes, MADV_DONTNEED) }
+            return [1, 17].filter { pages.contains($0, map: Int(bitPattern: map), pageCount: 20) }
         }
-        #expect(remembered == [false, true, false])
+        #expect(remembered == [[17], [17], []])
+    }
+
+    @Test func aRepeatedStepOfAScanEndsAtTheSameRecord() throws {
+        let (reader, _) = try coldReader()
+        try reader.scan(.key) { _, _ in true }
+        reader.residentPages.forget(before: .max)
+        let ends = (0..<2).map { _ in reader.prefetch(from: RevisionKey(main: 100, sub: 0), .waiting).end }
+        #expect(ends[0] != nil && ends[0] == ends[1])
     }
 
     @Test func recordsAreRecentForAWhileUnlessManyOthersFollow() {

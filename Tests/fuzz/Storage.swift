@@ -34,9 +34,11 @@ func storageHarnesses() throws -> [Harness] {
         $0.message(1, [0x61])
         $0.message(5, [UInt8](repeating: 7, count: 1000))
     }
-    let compressed = try accepted(plain.withUnsafeBytes { codec.compress($0).map(Array.init) })
+    let compressed = try [Compression.zstd, .lz4].map { compression in
+        try accepted(plain.withUnsafeBytes { codec.compress($0, with: compression).map(Array.init) })
+    }
     return [try logHarness()] + (try backupHarnesses()) + [
-        raw("compressed record", [compressed]) { try accepted(codec.plain($0)) },
+        raw("compressed record", compressed) { try accepted(codec.plain($0)) },
         Harness("Raft snapshot of etcd", seeds: [snapshotFile.encoded]) { input in
             try write(input, to: "\(directory)/1-1.snap")
             try check(!EtcdRaftSnapshot.newest(in: directory, upTo: .max).members.isEmpty)

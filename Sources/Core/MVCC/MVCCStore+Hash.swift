@@ -79,7 +79,9 @@ struct HashRead {
         var seen = 0
         var bytes = 0
         var isPaused = false
-        try store.scanRecords(from: next, &session) { found, isTombstone, record in
+        var failure: Revision?
+        let reader = session.reader
+        try store.scanRecords(from: next, valuesOf: { _ in false }, &session) { found, isTombstone, record in
             if found.main > revision { return false }
             if seen == chunk || bytes >= store.configuration.rangeChunkBytes {
                 next = found
@@ -87,11 +89,22 @@ struct HashRead {
                 return false
             }
             seen &+= 1
-            bytes &+= record.count
-            if isHashed(found, isTombstone, record, store) {
-                add(found, isTombstone, record)
+            guard isHashed(found, isTombstone, record, store) else {
+                bytes &+= record.count
+                return true
             }
+            addKey(found, isTombstone)
+            guard let extended = reader.extend(hash, with: record) else {
+                failure = found
+                return false
+            }
+            hash = extended.checksum
+            bytes &+= extended.bytes
             return true
+        }
+        if let failure {
+            store.noteDamage(at: failure)
+            throw .corruptRecord(failure)
         }
         return !isPaused
     }
@@ -109,21 +122,9 @@ struct HashRead {
         return version?.revision == found
     }
 
-    private mutating func add(
-        _ found: Revision, _ isTombstone: Bool, _ record: UnsafeRawBufferPointer
-    ) {
-        let main = UInt64(bitPattern: found.main)
-        let sub = UInt64(bitPattern: found.sub)
-        withUnsafeTemporaryAllocation(byteCount: 18, alignment: 1) { key in
-            for position in 0..<8 {
-                let shift = UInt64(56 - 8 * position)
-                key[position] = UInt8(truncatingIfNeeded: main >> shift)
-                key[9 + position] = UInt8(truncatingIfNeeded: sub >> shift)
-            }
-            key[8] = UInt8(ascii: "_")
-            key[17] = UInt8(ascii: "t")
-            hash = moonraft_crc32c(hash, key.baseAddress, isTombstone ? 18 : 17)
+    private mutating func addKey(_ found: Revision, _ isTombstone: Bool) {
+        RevisionKey(main: found.main, sub: found.sub, isTombstone: isTombstone).withBytes {
+            hash = moonraft_crc32c(hash, $0.baseAddress, $0.count)
         }
-        hash = moonraft_crc32c(hash, record.baseAddress, record.count)
     }
 }

@@ -1,3 +1,5 @@
+import CMoonraftSupport
+
 /// The committed records, ordered by revision. Each reading thread has its own object.
 ///
 /// The Node implements it with an LMDB read transaction. A record is an encoded `mvccpb.KeyValue`. A tombstone
@@ -18,6 +20,11 @@ package protocol RecordReader: AnyObject {
     func scan(
         from: Revision, valuesOf keys: (UnsafeRawBufferPointer) -> Bool,
         _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
+    /// Continues a CRC32C with the whole record that a scan is visiting, even if the scan has left out its value. Outside a
+    /// scan it takes `record` as it is.
+    ///
+    /// - Returns: also the length of the whole record; nil if it is damaged.
+    func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)?
     /// Ends the current read transaction.
     func end()
 
@@ -39,6 +46,10 @@ extension RecordReader {
         _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
     ) throws(MVCCError) {
         try scan(from: from, body)
+    }
+
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+        (moonraft_crc32c(checksum, record.baseAddress, record.count), record.count)
     }
 
     package var isCold: Bool { false }

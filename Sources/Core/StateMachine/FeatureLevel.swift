@@ -19,7 +19,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// can have compressed records. Entries can have a time.
     case version06 = 33
     /// The entry that begins a restored lineage names its revision. The alarm `dispute` exists.
-    /// A lineage records its concession. Leaders send commit offers.
+    /// A lineage records its concession. Leaders send commit offers. Records can be compressed with LZ4.
     case version07 = 34
 
     package static let oldest = allCases[0]
@@ -34,9 +34,6 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
         case .version07: "0.7"
         }
     }
-
-    /// Whether all members can read compressed records, which they may get in a snapshot.
-    package var allowsCompression: Bool { self >= .version06 }
 
     /// The highest level of this release that a number from another release includes.
     package init(atMost number: UInt32) { self = Self.allCases.last { $0.rawValue <= number } ?? .oldest }

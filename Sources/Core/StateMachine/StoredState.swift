@@ -26,8 +26,8 @@ package struct StoredMeta: Equatable, Sendable {
 
     package init() {}
 
-    /// Whether the feature level lets a database have compressed records.
-    package var allowsCompression: Bool { FeatureLevel(atMost: UInt32(levelNumber ?? 0)).allowsCompression }
+    /// The stored level, as far as this release knows it.
+    package var featureLevel: FeatureLevel { FeatureLevel(atMost: UInt32(levelNumber ?? 0)) }
 
     /// A level never falls.
     package mutating func raiseFeatureLevel(to level: FeatureLevel) {

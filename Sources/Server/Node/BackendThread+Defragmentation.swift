@@ -52,7 +52,7 @@ extension BackendThread {
                 volume?.lendBallast(toFree: before.inUseBytes + Self.rebuildMarginBytes)
                 try DiskSpace.check(directory, for: before.inUseBytes, leaving: Self.rebuildMarginBytes)
                 let rebuild = try BackendRebuild(
-                    of: backend, checksums: checksums, mayBeginCompression: mayBeginCompression)
+                    of: backend, checksums: checksums, allowing: status.featureLevel.compression)
                 rebuildNotes.withLock { $0 = RebuildState() }
                 let start = Instant.now
                 status.backend.defragmentedBytes.store(0, ordering: .relaxed)

@@ -155,7 +155,7 @@ final class BackendThread: Sendable {
         var shortage: BackendError?
         for attempt in 1... {
             do throws(BackendError) {
-                return try backend.update(mayBeginCompression: mayBeginCompression) {
+                return try backend.update(allowing: status.featureLevel.compression) {
                     transaction throws(BackendError) in try transaction.write(pending)
                 }
             } catch {
@@ -193,8 +193,6 @@ final class BackendThread: Sendable {
         measureDisk()
         onCommitted(pending)
     }
-
-    var mayBeginCompression: Bool { status.featureLevel.allowsCompression }
 
     /// Frees the files that an installed snapshot or a rebuild has replaced, once no reader uses them.
     func freeReplacedFiles() {

@@ -85,6 +85,10 @@ package final class LMDBRecordReader: RecordReader {
         if !isSound { throw .corruptRecord(Revision(position)) }
     }
 
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+        reader.extend(checksum, with: record)
+    }
+
     package func end() { reader.reset() }
 
     package var isCold: Bool { reader.isCold }

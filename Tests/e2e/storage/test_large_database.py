@@ -75,15 +75,16 @@ def snapshot(client):
 # ---- Compression ----
 
 def test_compression_changes_the_size_and_nothing_else(start):
-    clients = [start(*flags).client() for flags in ([], ["--storage.compression=false"], ["--cluster.max-feature-level", "0.5"])]
+    levels = [["--cluster.max-feature-level", level] for level in ("0.5", "0.6")]
+    clients = [start(*flags).client() for flags in ([], ["--storage.compression=false"], *levels)]
     for client in clients:
         pairs = fill(client, documents(500))
         assert listed(client) == pairs
         with client.watch() as watch:
             watch.open(PREFIX, END, start_revision=2)
             assert {event.kv.key: event.kv.value for event in watch.events(500)} == pairs
-    compressed, switched_off, held_back = map(size_in_use, clients)
-    assert 5 * compressed < min(switched_off, held_back)
+    lz4, switched_off, held_back, zstd = map(size_in_use, clients)
+    assert 5 * max(lz4, zstd) < min(switched_off, held_back)
     assert len({client.call("Maintenance.HashKV").hash for client in clients}) == 1
     assert len(snapshot(clients[0])) == len(snapshot(clients[1]))
 

@@ -51,7 +51,7 @@ def never(condition, seconds):
 def write(member, prefix, count=3, size=8):
     """Writes keys below the prefix, and returns them with their values. Each of them was acknowledged."""
     def make_value():
-        # The database would compress large values of hex digits to half their size.
+        # The database may compress large values of hex digits to half their size.
         return os.urandom(size) if size >= 512 else os.urandom(size // 2).hex().encode()
     written = {prefix + b"%03d" % number: make_value() for number in range(count)}
     with until(member.client) as client:

@@ -22,7 +22,7 @@ package struct BackendSizes: Equatable, Sendable {
 package final class Backend: Sendable {
     /// The newest format version of the buckets' contents, stored in `meta` under `formatKey`. Its records have
     /// checksums and may be compressed.
-    package static let formatVersion = BackendFormat.compressedVersion
+    package static let formatVersion = BackendFormat.newestVersion
     /// The format without checksums.
     package static let plainFormatVersion = BackendFormat.plainVersion
     /// The value is the version as a big-endian u32.
@@ -95,12 +95,12 @@ package final class Backend: Sendable {
     /// One caller at a time; a second one waits. After a failed commit the backend is unusable, and the caller must
     /// stop the process, unless the error `isDiskFull`.
     ///
-    /// - Parameter mayBeginCompression: whether the file may change to format 3, which earlier releases cannot read.
+    /// - Parameter allowed: the newest form of records that all members can read. A file that has a newer one keeps using it.
     package func update<Result>(
-        mayBeginCompression: Bool = false,
+        allowing allowed: Compression = .plain,
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
-        try BackendTransaction.run(on: environment, mayBeginCompression: mayBeginCompression, body)
+        try BackendTransaction.run(on: environment, allowing: allowed, body)
     }
 
     // MARK: - Reading

@@ -23,9 +23,9 @@ final class BackendEnvironment: @unchecked Sendable {
     let pointer: OpaquePointer
     /// Database handles by bucket. Written once, before the environment is shared.
     private(set) var handles: [MDB_dbi] = []
-    /// Whether the file has format 2 or 3. Written once, like `handles`.
+    /// Whether the file has format 2 or later. Written once, like `handles`.
     private(set) var hasChecksums = false
-    /// Whether the file has format 3. It is set before the commit of the first compressed record.
+    /// Whether the file has format 3 or later. It is set before the commit of the first compressed record.
     let hasCompressedRecords = Atomic(false)
     /// `storage.compression`
     let wantsCompression: Bool
@@ -128,11 +128,11 @@ final class BackendEnvironment: @unchecked Sendable {
             case .plain: break
             case .checksummed(let found):
                 hasChecksums = true
-                hasCompressedRecords.store(found.hasCompressedRecords, ordering: .releasing)
+                hasCompressedRecords.store(found.compression != .plain, ordering: .releasing)
                 summary.withLock { $0 = found }
             case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
             case .unsupported(let found):
-                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.compressedVersion)
+                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.newestVersion)
             }
         } catch {
             mdb_txn_abort(transaction)

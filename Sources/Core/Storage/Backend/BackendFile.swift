@@ -126,7 +126,7 @@ package struct BackendFile {
         let summary = try summary()
         let names = BackendBucket.allCases.map { Array($0.name.utf8) }
         var found = BackendSummary()
-        let codec = summary?.hasCompressedRecords == true ? RecordCodec() : nil
+        let codec = (summary?.compression ?? .plain) == .plain ? nil : RecordCodec()
         let walker = BackendFileWalker(self)
         try walker.walkFree()
         try walker.checkEnd()

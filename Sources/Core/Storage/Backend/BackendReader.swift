@@ -32,6 +32,8 @@ package final class BackendReader: @unchecked Sendable {
     private var environment: BackendEnvironment?
     private var transaction: OpaquePointer?
     private let codec = RecordCodec()
+    /// The record that a scan is passing to its body without its value.
+    private var withheld: CompressedRecord?
     private(set) lazy var residentPages = ResidentPages()
     /// A scan reads ahead once it has passed this many records.
     private static let recordsBeforeReadahead = 16
@@ -202,6 +204,8 @@ package final class BackendReader: @unchecked Sendable {
             if let value = RecordChecksum.verified(stored, bucket, seed: seed) {
                 guard decompresses else { return body(key, value) }
                 if bucket == .key, let record = CompressedRecord(value), !isWanted(record.fields.key) {
+                    withheld = record
+                    defer { withheld = nil }
                     return body(key, CompressedRecord.message(in: value))
                 }
                 return body(key, try environment.plain(value, bucket, key, codec))
@@ -217,6 +221,14 @@ package final class BackendReader: @unchecked Sendable {
         if start?.isEmpty != false, let difference = summary[bucket].difference(from: found) {
             throw .corrupt(path: environment.path, detail: "bucket \(bucket.name) \(difference)")
         }
+    }
+
+    /// Continues a CRC32C with the plain form of the record that a scan is visiting, even if its value was not wanted.
+    ///
+    /// - Returns: also the length of that form; nil if the record is malformed.
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+        guard let withheld else { return (moonraft_crc32c(checksum, record.baseAddress, record.count), record.count) }
+        return codec.extend(checksum, with: withheld).map { ($0, withheld.plainBytes) }
     }
 
     /// The length that a record of a scan without decompression has as a plain one.

@@ -22,7 +22,7 @@ package final class BackendRebuild: @unchecked Sendable {
     private let reader: BackendReader
     /// Nil once the new file is closed.
     private var environment: BackendEnvironment?
-    private let mayBeginCompression: Bool
+    private let allowed: Compression
     /// The key at which the next copy starts; empty at first.
     private var next: [UInt8] = []
 
@@ -30,10 +30,11 @@ package final class BackendRebuild: @unchecked Sendable {
     ///
     /// - Parameters:
     ///   - checksums: the format of the new file; nil for that of the old one.
-    ///   - mayBeginCompression: as in ``Backend/update(mayBeginCompression:_:)``.
-    package init(of backend: Backend, checksums: Bool? = nil, mayBeginCompression: Bool = false) throws(BackendError) {
-        self.mayBeginCompression =
-            mayBeginCompression || backend.environment.hasCompressedRecords.load(ordering: .acquiring)
+    ///   - allowed: as in ``Backend/update(allowing:_:)``.
+    package init(of backend: Backend, checksums: Bool? = nil, allowing allowed: Compression = .plain)
+        throws(BackendError)
+    {
+        self.allowed = max(allowed, backend.environment.summary.withLock { $0?.compression } ?? .plain)
         self.backend = backend
         directory = BackendFiles.rebuild(backend.path)
         reader = try backend.makeReader()
@@ -98,7 +99,9 @@ package final class BackendRebuild: @unchecked Sendable {
     ) throws(BackendError) {
         var failure: BackendError?
         try start.withUnsafeBufferPointer { start throws(BackendError) in
-            try reader.scan(bucket, from: UnsafeRawBufferPointer(start), decompresses: !transaction.compresses) {
+            try reader.scan(
+                bucket, from: UnsafeRawBufferPointer(start), decompresses: transaction.compression == .plain
+            ) {
                 key, value in
                 do throws(BackendError) {
                     try transaction.put(bucket, key: key, value: value, append: bucket != .meta)
@@ -117,7 +120,7 @@ package final class BackendRebuild: @unchecked Sendable {
         owner.assertCurrent()
         defer { owner.release() }
         guard let environment else { preconditionFailure("a rebuild was changed after its end") }
-        try BackendTransaction.run(on: environment, mayBeginCompression: mayBeginCompression, body)
+        try BackendTransaction.run(on: environment, allowing: allowed, body)
     }
 
     /// Cancels the rebuild and removes the new file.

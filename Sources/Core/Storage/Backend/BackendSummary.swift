@@ -1,4 +1,4 @@
-// What a file of format 2 or 3 must contain. A checksum cannot show that its record is missing, or that a lost write has left
+// What a file of format 2 or later must contain. A checksum cannot show that its record is missing, or that a lost write has left
 // an older version of it. Each transaction therefore updates this summary, which is a record of bucket `meta`:
 //
 //   format · deleted records · complete after · newest main · newest sub · for each bucket: count, sum
@@ -45,8 +45,8 @@ struct BackendSummary: Equatable, Sendable {
     private static let formatKey = Array(BackendFormat.key.utf8)
     private static let headWords = 5
 
-    /// Whether a compressed record was ever written to the file, which then has format 3.
-    var hasCompressedRecords = false
+    /// The newest form of all records that were ever written to the file. It decides the format version.
+    var compression = Compression.plain
     /// Records that were deleted from bucket `key` since the file was created.
     private(set) var deletedRecords: UInt64 = 0
     /// Each main revision above this one, up to `newest`, has all of its records in the file.
@@ -99,7 +99,7 @@ struct BackendSummary: Equatable, Sendable {
 
     // MARK: Bytes
 
-    var version: UInt32 { hasCompressedRecords ? BackendFormat.compressedVersion : BackendFormat.checksummedVersion }
+    var version: UInt32 { compression.rawValue }
 
     var encoded: [UInt8] {
         let head = [completeAfter, newest.main, newest.sub].map(UInt64.init(bitPattern:))
@@ -117,8 +117,8 @@ struct BackendSummary: Equatable, Sendable {
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
-        hasCompressedRecords = word(0) == BackendFormat.compressedVersion
-        guard word(0) == version else { return nil }
+        guard let compression = UInt32(exactly: word(0)).flatMap(Compression.init) else { return nil }
+        self.compression = compression
         deletedRecords = word(1)
         completeAfter = Int64(bitPattern: word(2))
         newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
@@ -133,8 +133,8 @@ struct BackendSummary: Equatable, Sendable {
 enum BackendFormat {
     static let key = "moonraftFormat"
     static let plainVersion: UInt32 = 1
-    static let checksummedVersion: UInt32 = 2
-    static let compressedVersion: UInt32 = 3
+    static let checksummedVersion = Compression.plain.rawValue
+    static let newestVersion = Compression.lz4.rawValue
 
     case plain
     case checksummed(BackendSummary)
@@ -147,7 +147,7 @@ enum BackendFormat {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
         switch (version, stored.flatMap(BackendSummary.init)) {
         case (_, let summary?) where version == summary.version: self = .checksummed(summary)
-        case (Self.checksummedVersion, nil), (Self.compressedVersion, nil), (_, .some): self = .damaged
+        case (.some(Self.checksummedVersion...Self.newestVersion), nil), (_, .some): self = .damaged
         case (Self.plainVersion, nil): self = stored == nil ? .plain : .damaged
         default: self = .unsupported(version)
         }

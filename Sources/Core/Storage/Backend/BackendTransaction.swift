@@ -9,16 +9,16 @@ package final class BackendTransaction {
 
     /// Nil for a file without checksums.
     private var summary: BackendSummary?
-    /// Whether records are compressed where that saves space.
-    let compresses: Bool
+    /// How records are compressed where that saves space.
+    let compression: Compression
 
     /// Begins a transaction, runs `body` and commits. If `body` throws, nothing changes.
     static func run<Result>(
-        on environment: BackendEnvironment, mayBeginCompression: Bool,
+        on environment: BackendEnvironment, allowing allowed: Compression,
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
         if let text = environment.poison.withLock({ $0 }) { throw .poisoned(text) }
-        let transaction = try BackendTransaction(environment, mayBeginCompression)
+        let transaction = try BackendTransaction(environment, allowed)
         let result: Result
         do throws(BackendError) {
             result = try body(transaction)
@@ -43,13 +43,12 @@ package final class BackendTransaction {
         return result
     }
 
-    private init(_ environment: BackendEnvironment, _ mayBeginCompression: Bool) throws(BackendError) {
+    private init(_ environment: BackendEnvironment, _ allowed: Compression) throws(BackendError) {
         self.environment = environment
         transaction = try environment.begin(writing: true)
         let summary = environment.summary.withLock { $0 }
         self.summary = summary
-        compresses =
-            summary.map { environment.wantsCompression && (mayBeginCompression || $0.hasCompressedRecords) } == true
+        compression = if let summary, environment.wantsCompression { max(allowed, summary.compression) } else { .plain }
     }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
@@ -62,13 +61,14 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         append: Bool = false
     ) throws(BackendError) {
-        guard bucket == .key, compresses else { return try store(bucket, key, value, append: append) }
+        guard bucket == .key, compression != .plain else { return try store(bucket, key, value, append: append) }
         // A rebuild passes on records that are compressed already.
-        let stored = environment.writersCodec.compress(value) ?? value
-        if CompressedRecord.isCompressed(stored), summary?.hasCompressedRecords == false {
-            summary?.hasCompressedRecords = true
+        let stored = environment.writersCodec.compress(value, with: compression) ?? value
+        let form = CompressedRecord.compression(of: stored)
+        if let newest = summary?.compression, form > newest {
+            summary?.compression = form
             environment.hasCompressedRecords.store(true, ordering: .releasing)
-            try environment.write(version: BackendFormat.compressedVersion, pointer)
+            try environment.write(version: form.rawValue, pointer)
         }
         try store(bucket, key, stored, append: append)
     }

@@ -107,11 +107,15 @@ final class PageCache: Sendable {
         return usage.ru_majflt
     }
 
-    static func holds(_ extent: Extent) -> Bool {
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: extent.count / pageBytes) { pages in
+    /// Which of at most 16 pages are in memory, as bits from the lowest on.
+    static func heldPages(at address: Int, count: Int) -> UInt16 {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count) { pages in
             // If the system cannot tell, waiting would not help.
-            mincore(UnsafeMutableRawPointer(bitPattern: extent.lowerBound), extent.count, pages.baseAddress) != 0
-                || pages.allSatisfy { $0 & 1 != 0 }
+            guard mincore(UnsafeMutableRawPointer(bitPattern: address), count * pageBytes, pages.baseAddress) == 0
+            else {
+                return .max
+            }
+            return (0..<count).reduce(0) { $0 | UInt16(pages[$1] & 1) << $1 }
         }
     }
 

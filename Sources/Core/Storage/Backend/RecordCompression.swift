@@ -1,37 +1,72 @@
 // Compressed records of bucket `key` (docs/internals/storage-format.md, section 2.5):
 //
-//   0 · length of the plain value u32, little-endian · the KeyValue, whose value is a zstd frame
+//   0 · length of the plain value u32 · the KeyValue, whose value is a zstd frame
+//   1 · length of the plain value u32 · CRC32C of the plain record u32 · the KeyValue, whose value is an LZ4 block
 //
-// No protobuf message begins with 0. The key and the revisions stay readable, so a damaged value does not hide its key.
+// Numbers are little-endian. No protobuf message begins with 0 or 1. The key and the revisions stay readable, so a damaged
+// value does not hide its key.
 
-import CMoonraftZstd
+import CMoonraftSupport
 import MoonraftKVCodec
 
 /// A compressed record, taken apart.
 struct CompressedRecord {
-    static let prefixBytes = 5
     /// Longer values stay plain. This limits the memory that a record of an untrusted file can demand.
     static let maxValueBytes = 64 << 20
+    private static let zstdTag: UInt8 = 0
+    private static let lz4Tag: UInt8 = 1
+    private static let lengthOffset = 1
+    private static let checksumOffset = 5
 
-    /// Its value is the zstd frame.
+    let compression: Compression
+    /// Its value is compressed.
     let fields: KeyValueView
     let valueBytes: Int
+    /// The CRC32C of the plain record, if it is stored.
+    let plainChecksum: UInt32?
 
-    @inline(__always) static func isCompressed(_ record: UnsafeRawBufferPointer) -> Bool {
-        record.count > prefixBytes && record[0] == 0
+    @inline(__always) static func prefixBytes(_ compression: Compression) -> Int {
+        switch compression {
+        case .plain: 0
+        case .zstd: checksumOffset
+        case .lz4: checksumOffset + 4
+        }
+    }
+
+    @inline(__always) static func compression(of record: UnsafeRawBufferPointer) -> Compression {
+        guard record.count > prefixBytes(.lz4), record[0] <= lz4Tag else { return .plain }
+        return record[0] == lz4Tag ? .lz4 : .zstd
     }
 
     /// The `KeyValue` message in a plain or compressed record.
     @inline(__always) static func message(in record: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-        isCompressed(record) ? UnsafeRawBufferPointer(rebasing: record[prefixBytes...]) : record
+        UnsafeRawBufferPointer(rebasing: record[prefixBytes(compression(of: record))...])
+    }
+
+    static func writePrefix(
+        _ compression: Compression, of plain: UnsafeRawBufferPointer, valueBytes: Int,
+        to stored: UnsafeMutableRawBufferPointer
+    ) {
+        stored[0] = compression == .lz4 ? lz4Tag : zstdTag
+        stored.storeBytes(of: UInt32(valueBytes).littleEndian, toByteOffset: lengthOffset, as: UInt32.self)
+        guard compression == .lz4 else { return }
+        let checksum = moonraft_crc32c(0, plain.baseAddress, plain.count)
+        stored.storeBytes(of: checksum.littleEndian, toByteOffset: checksumOffset, as: UInt32.self)
     }
 
     /// Nil for a plain or a malformed record.
-    init?(_ record: UnsafeRawBufferPointer) {
-        guard Self.isCompressed(record), let fields = try? KeyValueView(Self.message(in: record)) else { return nil }
+    @inline(__always) init?(_ record: UnsafeRawBufferPointer) {
+        func number(at offset: Int) -> UInt32 {
+            record.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian
+        }
+        compression = Self.compression(of: record)
+        guard compression != .plain, let fields = try? KeyValueView(Self.message(in: record)) else { return nil }
         self.fields = fields
-        valueBytes = Int(record.loadUnaligned(fromByteOffset: 1, as: UInt32.self).littleEndian)
-        guard (1...Self.maxValueBytes).contains(valueBytes) else { return nil }
+        valueBytes = Int(number(at: Self.lengthOffset))
+        plainChecksum = compression == .lz4 ? number(at: Self.checksumOffset) : nil
+        guard valueBytes <= Self.maxValueBytes, !fields.value.isEmpty, fields.value.count <= valueBytes else {
+            return nil
+        }
     }
 
     /// The length of the plain record.
@@ -52,81 +87,101 @@ struct CompressedRecord {
 
 /// Compresses and decompresses records for one thread. A result is valid until the next call.
 final class RecordCodec {
-    /// Higher levels save about 1 % more of the file, for real objects of Kubernetes.
-    private static let level: Int32 = 1
     /// Shorter values save too little.
     private static let minValueBytes = 512
-    /// LMDB gives a longer record whole pages.
-    private static let maxInlineBytes = 2_000
-    private static let pageBytes = 4_096
+    /// The protobuf tag of the value in a `KeyValue`.
+    private static let valueTag: UInt8 = 5 << 3 | 2
+    private static let zeros = [UInt8](repeating: 0, count: 6 << 10)
 
-    // zstd only reads these.
-    nonisolated(unsafe) private static let compressionDictionary = ZSTD_createCDict(
-        CompressionDictionary.bytes, CompressionDictionary.bytes.count, level)
-    nonisolated(unsafe) private static let decompressionDictionary = ZSTD_createDDict(
-        CompressionDictionary.bytes, CompressionDictionary.bytes.count)
-
-    private var compressor: OpaquePointer?
-    private var decompressor: OpaquePointer?
+    private var codec = ValueCodec()
+    private var backoff = CompressionBackoff()
     private var value = ScratchBuffer()
     private var record = ScratchBuffer()
 
-    deinit {
-        ZSTD_freeCCtx(compressor)
-        ZSTD_freeDCtx(decompressor)
-    }
-
-    /// Nil unless the record then needs an eighth less of the file.
-    func compress(_ plain: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        guard plain.count > Self.minValueBytes, var fields = try? KeyValueView(plain),
-            (Self.minValueBytes...CompressedRecord.maxValueBytes).contains(fields.value.count)
+    /// Nil if the record should stay as it is.
+    func compress(_ plain: UnsafeRawBufferPointer, with compression: Compression) -> UnsafeRawBufferPointer? {
+        guard plain.count > Self.minValueBytes, let fields = try? KeyValueView(plain),
+            (Self.minValueBytes...CompressedRecord.maxValueBytes).contains(fields.value.count),
+            !backoff.skips(bytes: plain.count), isCanonical(plain, fields)
         else { return nil }
-        // An imported record may be encoded in another way than `decompress` would restore.
-        guard encode(fields, at: 0).isEqual(to: plain) else { return nil }
-        if compressor == nil { compressor = ZSTD_createCCtx() }
-        guard let compressor else { preconditionFailure("out of memory for zstd") }
-        let valueBytes = fields.value.count
-        let frame = value.take(valueBytes)
-        let count = ZSTD_compress_usingCDict(
-            compressor, frame.baseAddress, frame.count, fields.value.baseAddress, valueBytes, Self.compressionDictionary
-        )
-        guard ZSTD_isError(count) == 0 else { return nil }
-        fields.value = UnsafeRawBufferPointer(rebasing: frame[..<count])
-        let length = CompressedRecord.prefixBytes + fields.encodedSize
-        guard 8 * Self.space(for: length) <= 7 * Self.space(for: plain.count) else { return nil }
-        let stored = encode(fields, at: CompressedRecord.prefixBytes)
-        stored[0] = 0
-        stored.storeBytes(of: UInt32(valueBytes).littleEndian, toByteOffset: 1, as: UInt32.self)
-        return UnsafeRawBufferPointer(stored)
+        let stored = compress(plain, fields, with: compression)
+        backoff.noteAttempt(bytes: plain.count, succeeded: stored != nil)
+        return stored
     }
 
     /// The plain form of a plain or compressed record; nil if it is malformed.
     @inline(__always) func plain(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        CompressedRecord.isCompressed(stored) ? CompressedRecord(stored).flatMap(decompress) : stored
+        CompressedRecord.compression(of: stored) == .plain ? stored : CompressedRecord(stored).flatMap(decompress)
+    }
+
+    /// Continues a CRC32C with the plain form of a record; nil if it is malformed.
+    func extend(_ checksum: UInt32, with stored: CompressedRecord) -> UInt32? {
+        guard let own = stored.plainChecksum else {
+            return decompress(stored).map { moonraft_crc32c(checksum, $0.baseAddress, $0.count) }
+        }
+        // A CRC is linear: that of A and B is that of B, plus that of A moved past as many zeros as B has bytes.
+        let length = stored.plainBytes
+        var moved = ~checksum
+        Self.zeros.withUnsafeBytes { zeros in
+            for offset in stride(from: 0, to: length, by: zeros.count) {
+                moved = moonraft_crc32c(moved, zeros.baseAddress, min(zeros.count, length - offset))
+            }
+        }
+        return ~moved ^ own
+    }
+
+    private func compress(
+        _ plain: UnsafeRawBufferPointer, _ fields: KeyValueView, with compression: Compression
+    ) -> UnsafeRawBufferPointer? {
+        let target = value.take(fields.value.count)
+        guard let count = codec.compress(fields.value, with: compression, to: target) else { return nil }
+        var compressed = fields
+        compressed.value = UnsafeRawBufferPointer(rebasing: target[..<count])
+        let prefixBytes = CompressedRecord.prefixBytes(compression)
+        let length = prefixBytes + compressed.encodedSize
+        guard compression.isWorthwhile(plainBytes: plain.count, storedBytes: length) else { return nil }
+        let stored = UnsafeMutableRawBufferPointer(rebasing: record.take(plain.count)[..<length])
+        CompressedRecord.writePrefix(compression, of: plain, valueBytes: fields.value.count, to: stored)
+        if let start = stored.baseAddress { compressed.encode(to: start + prefixBytes) }
+        return UnsafeRawBufferPointer(stored)
     }
 
     private func decompress(_ stored: CompressedRecord) -> UnsafeRawBufferPointer? {
-        if decompressor == nil { decompressor = ZSTD_createDCtx() }
-        guard let decompressor else { preconditionFailure("out of memory for zstd") }
-        var fields = stored.fields
-        let plain = value.take(stored.valueBytes)
-        let count = ZSTD_decompress_usingDDict(
-            decompressor, plain.baseAddress, plain.count, fields.value.baseAddress, fields.value.count,
-            Self.decompressionDictionary)
-        guard count == plain.count else { return nil }
-        fields.value = UnsafeRawBufferPointer(plain)
-        return UnsafeRawBufferPointer(encode(fields, at: 0))
+        let plain = record.take(stored.plainBytes)
+        let gap = Self.encode(stored.fields, leaving: stored.valueBytes, to: plain)
+        let isSound = codec.decompress(stored.fields.value, with: stored.compression, to: .init(rebasing: plain[gap]))
+        return isSound ? UnsafeRawBufferPointer(plain) : nil
     }
 
-    private func encode(_ fields: KeyValueView, at offset: Int) -> UnsafeMutableRawBufferPointer {
-        let bytes = record.take(offset + fields.encodedSize)
-        if let start = bytes.baseAddress { fields.encode(to: start + offset) }
-        return bytes
+    /// An imported record may be encoded in another way than `decompress` would restore.
+    private func isCanonical(_ plain: UnsafeRawBufferPointer, _ fields: KeyValueView) -> Bool {
+        guard plain.count == fields.encodedSize else { return false }
+        let restored = record.take(plain.count)
+        let gap = Self.encode(fields, leaving: fields.value.count, to: restored)
+        func isEqual(in part: Range<Int>) -> Bool {
+            KeyRange.compare(
+                UnsafeRawBufferPointer(rebasing: plain[part]), UnsafeRawBufferPointer(rebasing: restored[part])) == 0
+        }
+        return isEqual(in: 0..<gap.lowerBound) && isEqual(in: gap.upperBound..<plain.count)
     }
 
-    /// About how much of the file a record takes, with its trailer and the header of its page.
-    private static func space(for length: Int) -> Int {
-        length <= maxInlineBytes ? length : ((length + 23) / pageBytes + 1) * pageBytes
+    /// Writes a `KeyValue` except for the bytes of its value, and returns their place.
+    private static func encode(
+        _ fields: KeyValueView, leaving valueBytes: Int, to target: UnsafeMutableRawBufferPointer
+    ) -> Range<Int> {
+        guard let start = target.baseAddress else { preconditionFailure("no memory for a record") }
+        var head = fields
+        head.value = UnsafeRawBufferPointer(start: nil, count: 0)
+        head.lease = 0
+        head.encode(to: start)
+        var cursor = RawCursor(start + head.encodedSize)
+        cursor.byte(valueTag)
+        cursor.varint(UInt64(valueBytes))
+        var tail = KeyValueView()
+        tail.lease = fields.lease
+        tail.encode(to: cursor.pointer + valueBytes)
+        let offset = cursor.pointer - start
+        return offset..<offset + valueBytes
     }
 }
 
@@ -145,11 +200,5 @@ private struct ScratchBuffer: ~Copyable {
             memory = .allocate(byteCount: count + count / 4, alignment: 8)
         }
         return UnsafeMutableRawBufferPointer(rebasing: memory[..<count])
-    }
-}
-
-extension UnsafeMutableRawBufferPointer {
-    fileprivate func isEqual(to other: UnsafeRawBufferPointer) -> Bool {
-        KeyRange.compare(UnsafeRawBufferPointer(self), other) == 0
     }
 }

@@ -8,20 +8,45 @@ import MoonraftKVCodec
 /// repeat: all records share the upper branches, and a write and its watchers need the same previous value.
 final class ResidentPages {
     private static let capacity = 8_192
+    /// The system is asked about this many neighbours at once, which costs little more than one page.
+    private static let groupPages = UInt16.bitWidth
 
-    /// Each page has one place, which it takes from any other.
-    private var numbers = [Int](repeating: 0, count: capacity)
+    /// Each group has one place, which it takes from any other. Bit n of `pages` stands for its page n.
+    private var groups = [(number: Int, pages: UInt16)](repeating: (0, 0), count: capacity)
+    /// Leaves whose long values were all in memory, with the number of pages of these. The steps of a scan walk overlapping
+    /// parts of the tree.
+    private var leaves = [(number: Int, valuePages: Int)](repeating: (0, 0), count: capacity)
     private var period = 0
 
-    /// Forgets all pages once in each ``PageCache/period``. The system hardly drops a page sooner after it was read. If it does, the
-    /// reader waits for one page fault.
+    /// Forgets all pages once in each ``PageCache/period``. If the system drops a page sooner, the reader waits for one page fault.
     func forget(before period: Int) {
         guard exchange(&self.period, with: period) != period else { return }
-        numbers.withUnsafeMutableBufferPointer { $0.update(repeating: 0) }
+        groups.withUnsafeMutableBufferPointer { $0.update(repeating: (0, 0)) }
+        leaves.withUnsafeMutableBufferPointer { $0.update(repeating: (0, 0)) }
     }
 
-    func contains(_ number: Int) -> Bool { numbers[number % Self.capacity] == number }
-    func insert(_ number: Int) { numbers[number % Self.capacity] = number }
+    /// Whether a page is in memory. Asks the system unless it was there lately.
+    ///
+    /// - Parameter map: the address of the file, which has `pageCount` pages.
+    @inline(__always) func contains(_ page: Int, map: Int, pageCount: Int) -> Bool {
+        let number = page / Self.groupPages
+        let bit: UInt16 = 1 &<< (page % Self.groupPages)
+        let known = groups[number % Self.capacity]
+        if known.number == number, known.pages & bit != 0 { return true }
+        let first = number * Self.groupPages
+        let pages = PageCache.heldPages(
+            at: map &+ first &* PageCache.pageBytes, count: min(Self.groupPages, pageCount - first))
+        groups[number % Self.capacity] = (number, pages)
+        return pages & bit != 0
+    }
+
+    func valuePages(ofLeaf number: Int) -> Int? {
+        guard number > 0 else { return nil }
+        let leaf = leaves[number % Self.capacity]
+        return leaf.number == number ? leaf.valuePages : nil
+    }
+
+    func insert(leaf number: Int, valuePages: Int) { leaves[number % Self.capacity] = (number, valuePages) }
 }
 
 /// The tree of bucket `key` in one read transaction. Its results are only advice, so it gives up at a damaged page.
@@ -85,6 +110,11 @@ struct RecordPages {
         -> RevisionKey?
     {
         walkedPages += 1
+        if level == depth, key == nil, let pages = resident.valuePages(ofLeaf: number), walkedPages + pages < maxPages {
+            walkedPages += pages
+            return nil
+        }
+        let pagesBefore = walkedPages
         guard let page = page(number) else {
             // The pages below a missing branch are not known, so the walk ends soon.
             if level < depth { walkedPages += maxPages }
@@ -101,6 +131,9 @@ struct RecordPages {
             {
                 return end
             }
+        }
+        if level == depth, first == 0, missing.isEmpty {
+            resident.insert(leaf: number, valuePages: walkedPages - pagesBefore)
         }
         return nil
     }
@@ -119,14 +152,10 @@ struct RecordPages {
 
     private mutating func isInMemory(_ first: Int, count: Int) -> Bool {
         guard first >= 2, first < pageCount, count <= pageCount - first else { return false }
-        if resident.contains(first) { return true }
         let start = map &+ first &* PageCache.pageBytes
         let extent = start..<start + count * PageCache.pageBytes
         if missing.last?.contains(start) == true { return false }
-        if PageCache.holds(extent) {
-            resident.insert(first)
-            return true
-        }
+        if (first..<first + count).allSatisfy({ resident.contains($0, map: map, pageCount: pageCount) }) { return true }
         if let last = missing.last, last.upperBound == start {
             missing[missing.count - 1] = last.lowerBound..<extent.upperBound
         } else {

@@ -109,7 +109,7 @@ package final class ReplayedState {
             else {
                 continue
             }
-            try backend.update(mayBeginCompression: machine.featureLevel.allowsCompression) {
+            try backend.update(allowing: machine.featureLevel.compression) {
                 transaction throws(BackendError) in try transaction.write(pending)
             }
             if let records = pending.records { machine.store.release(records) }

@@ -179,15 +179,16 @@ package final class BackupFile {
 
     /// Makes a backend with the contents in a directory, which must be empty. Call ``inspect()`` first.
     ///
-    /// - Parameter mayCompress: whether an export gets compressed again. It may not fit the quota of its cluster otherwise.
-    package func install(in directory: String, _ configuration: BackendConfiguration, mayCompress: Bool = false) throws
+    /// - Parameter compression: how an export gets compressed again. It may not fit the quota of its cluster otherwise.
+    package func install(in directory: String, _ configuration: BackendConfiguration, compression: Compression = .plain)
+        throws
     {
         begin("Writing the database")
         switch try form() {
         case .lmdb: try copyData(to: BackendFiles.data(directory))
         case .bolt:
             try EtcdInstallation.fill(
-                Backend(path: directory, configuration: configuration), from: BoltFile(self), mayCompress: mayCompress)
+                Backend(path: directory, configuration: configuration), from: BoltFile(self), compression: compression)
         }
     }
 

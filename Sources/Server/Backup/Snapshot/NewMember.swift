@@ -1,5 +1,6 @@
 import MoonraftBase
 import MoonraftDisk
+import MoonraftNode
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -40,7 +41,9 @@ struct NewMember {
         var configuration = backend
         configuration.mapBytes = max(configuration.mapBytes, 2 * bytes + (64 << 20))
         let isMoved = takesFile && (try? disk.rename(file.path, to: BackendFiles.data(directory.database))) != nil
-        if !isMoved { try file.install(in: directory.database, configuration, mayCompress: meta.allowsCompression) }
+        if !isMoved {
+            try file.install(in: directory.database, configuration, compression: meta.featureLevel.compression)
+        }
         try writeState(to: Backend(path: directory.database, configuration: configuration, checksRecords: !takesFile))
         let log = try WAL.create(
             disk: disk, directory: directory.wal, configuration: wal,

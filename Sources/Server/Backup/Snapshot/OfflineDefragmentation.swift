@@ -21,7 +21,7 @@ package enum OfflineDefragmentation {
         let before = try backend.sizes()
         try DiskSpace.check(directory.database, for: before.inUseBytes, leaving: 0)
         let rebuild = try BackendRebuild(
-            of: backend, mayBeginCompression: backend.committedMeta()?.allowsCompression == true)
+            of: backend, allowing: backend.committedMeta()?.featureLevel.compression ?? .plain)
         do {
             while try rebuild.copyRecords(maxBytes: stepBytes) > 0 {}
             try rebuild.copyState()
