@@ -35,19 +35,27 @@ final class PeerHub {
     }
     /// Nil while a snapshot arrives, and once the file of an interrupted transfer has been removed.
     private var partialSnapshotUnusedSince: NIODeadline? = .now()
-    private var sweeper: RepeatedTask?
+    private var sweeper: (task: RepeatedTask, interval: TimeAmount)?
     var queryHandler: PeerQueryHandler?
 
     /// How often timeouts are checked.
     private static let sweepInterval = TimeAmount.milliseconds(100)
+    /// The same without peers and connections. Frequent checks would take a quarter of an idle member's CPU time.
+    private static let idleSweepInterval = TimeAmount.seconds(1)
 
     init(_ context: PeerContext) { self.context = context }
 
-    func start() {
-        let interval = Self.sweepInterval
+    func start() { scheduleSweeps() }
+
+    /// Adapts the interval to the links and connections that exist now.
+    private func scheduleSweeps() {
+        let interval = links.isEmpty && accepted.isEmpty ? Self.idleSweepInterval : Self.sweepInterval
+        guard !context.isClosed, interval != sweeper?.interval else { return }
+        sweeper?.task.cancel()
         let hub = NIOLoopBound(self, eventLoop: context.loop)
         // `close` cancels the task, which then releases the hub.
-        sweeper = context.loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in hub.value.sweep() }
+        let task = context.loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in hub.value.sweep() }
+        sweeper = (task, interval)
     }
 
     // MARK: Membership
@@ -93,6 +101,7 @@ final class PeerHub {
         }
         for (id, link) in links where !context.directory.hasMember(id) { link.retire(at: now) }
         for connection in accepted.values { connection.membershipChanged(context.directory, at: now) }
+        scheduleSweeps()
     }
 
     /// Changes what this member tells the others about itself, and tells them.
@@ -143,6 +152,7 @@ final class PeerHub {
         connection.versionPage = context.configuration.versionPage
         handler.connection = connection
         accepted[ObjectIdentifier(handler)] = handler
+        scheduleSweeps()
         try pipeline.addHandler(connection)
     }
 
@@ -260,6 +270,7 @@ final class PeerHub {
     // MARK: Time and end
 
     private func sweep() {
+        defer { scheduleSweeps() }
         let now = NIODeadline.now()
         for link in links.values {
             link.sweep(now: now)
@@ -286,7 +297,7 @@ final class PeerHub {
     func close(_ ended: EventLoopPromise<Void>) {
         context.isClosed = true
         defer { context.resolver.cancel() }
-        sweeper?.cancel()
+        sweeper?.task.cancel()
         sweeper = nil
         for link in links.values {
             link.stop("closing")
