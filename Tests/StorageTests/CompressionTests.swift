@@ -143,8 +143,8 @@ import Testing
         #expect(stored.withUnsafeBytes { codec.plain($0).map(Array.init) } == record)
     }
 
-    @Test(arguments: [(1_000, 600), (3_000, 2_000), (4_060, 2_000), (10_000, 5_000)])
-    func lz4MustSaveTwoFifthsOfTheSpaceOrHalfOfTheBytes(plain: Int, longest: Int) {
+    @Test(arguments: [(1_000, 600), (3_000, 2_000), (5_000, 4_072), (10_000, 5_000), (1_000_000, 500_000)])
+    func lz4MustSaveTwoFifthsOfAShortRecordAndHalfOfALongOne(plain: Int, longest: Int) {
         #expect(Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest))
         #expect(!Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest + 1))
     }

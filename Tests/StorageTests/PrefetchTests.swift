@@ -68,7 +68,7 @@ import Testing
         // A step waits only for the end of each run of pages. This looks for missing pages, and requests none.
         func isComplete() throws -> Bool {
             var pages = try #require(RecordPages(reader.used.0, reader.used.1))
-            for revision in 2...Self.count + 1 { RevisionKey(main: revision, sub: 0).withBytes { pages.find($0) } }
+            for revision in 2...Self.count + 1 { pages.find(RevisionKey(main: revision, sub: 0)) }
             return pages.missing.isEmpty
         }
         #expect(try eventually(isComplete))

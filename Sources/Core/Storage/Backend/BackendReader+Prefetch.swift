@@ -19,9 +19,9 @@ extension BackendReader {
 
     /// Loads the pages of some records. Returns whether all were in memory.
     @discardableResult
-    package func prefetch(_ revisions: some Collection<RevisionKey>, _ mode: Prefetch) -> Bool {
+    package func prefetch(_ revisions: [RevisionKey], _ mode: Prefetch) -> Bool {
         load(mode) { pages in
-            for revision in revisions { revision.withBytes { pages.find($0) } }
+            for revision in revisions { pages.find(revision) }
         }
     }
 

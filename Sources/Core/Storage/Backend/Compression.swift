@@ -18,7 +18,9 @@ package enum Compression: UInt32, Comparable, Sendable {
         return switch self {
         case .plain: false
         case .zstd: 8 * after <= 7 * before
-        case .lz4: 5 * after <= 3 * before || (after < before && 2 * storedBytes <= plainBytes)
+        case .lz4 where before <= Self.pageBytes: 5 * after <= 3 * before
+        // For a long value, compression would be most of the cost of a put.
+        case .lz4: 2 * after <= before || (after < before && 2 * storedBytes <= plainBytes)
         }
     }
 

@@ -7,7 +7,7 @@ import MoonraftKVCodec
 /// Pages that one reader has just found in memory. Asking the system costs more than reading a record, and most checks
 /// repeat: all records share the upper branches, and a write and its watchers need the same previous value.
 final class ResidentPages {
-    private static let capacity = 8_192
+    private static let capacity = 4_096
     /// The system is asked about this many neighbours at once, which costs little more than one page.
     private static let groupPages = UInt16.bitWidth
 
@@ -16,12 +16,15 @@ final class ResidentPages {
     /// Leaves whose long values were all in memory, with the number of pages of these. The steps of a scan walk overlapping
     /// parts of the tree.
     private var leaves = [(number: Int, valuePages: Int)](repeating: (0, 0), count: capacity)
+    /// Records whose pages were all in memory. Following the tree to one costs as much as reading it.
+    private var records = [RevisionKey?](repeating: nil, count: capacity)
     private var period = 0
 
     /// Forgets all pages once in each ``PageCache/period``. If the system drops a page sooner, the reader waits for one page fault.
     func forget(before period: Int) {
         guard exchange(&self.period, with: period) != period else { return }
         groups.withUnsafeMutableBufferPointer { $0.update(repeating: (0, 0)) }
+        records.withUnsafeMutableBufferPointer { $0.update(repeating: nil) }
         leaves.withUnsafeMutableBufferPointer { $0.update(repeating: (0, 0)) }
     }
 
@@ -38,6 +41,14 @@ final class ResidentPages {
             at: map &+ first &* PageCache.pageBytes, count: min(Self.groupPages, pageCount - first))
         groups[number % Self.capacity] = (number, pages)
         return pages & bit != 0
+    }
+
+    func contains(_ record: RevisionKey) -> Bool { records[Self.place(of: record)] == record }
+    func insert(_ record: RevisionKey) { records[Self.place(of: record)] = record }
+
+    /// The prime spreads the records of neighbouring transactions.
+    private static func place(of record: RevisionKey) -> Int {
+        Int(truncatingIfNeeded: record.main &+ 1_237 &* record.sub) & (capacity - 1)
     }
 
     func valuePages(ofLeaf number: Int) -> Int? {
@@ -89,7 +100,13 @@ struct RecordPages {
     }
 
     /// Looks for the pages of one record.
-    mutating func find(_ key: UnsafeRawBufferPointer) {
+    mutating func find(_ record: RevisionKey) {
+        if resident.contains(record) { return }
+        record.withBytes { find(key: $0) }
+        if missing.isEmpty { resident.insert(record) }
+    }
+
+    private mutating func find(key: UnsafeRawBufferPointer) {
         var number = root
         for level in 1...depth {
             guard let page = page(number), let node = page.node(page.position(of: key)) else {
