@@ -207,7 +207,7 @@ struct Simulation {
             return
         }
         hosts[target].core.policy.gathersEntries = (step / 70 + target) % 3 > 0
-        hosts[target].core.policy.commitOffers = ReplicationPolicy.CommitOffers.allCases[(step / 110 + target) % 3]
+        hosts[target].core.policy.offersCommits = (step / 110 + target) % 2 == 0
         hosts[target].core.policy.overlapsReadRounds = (step / 90 + target) % 2 == 0
         switch random.below(100) {
         case 0..<25: hosts[target].core.tick()
@@ -340,7 +340,7 @@ struct Simulation {
         default:
             break
         }
-        if after.postponedCampaign != nil, before.postponedCampaign == nil {
+        if after.election.postponedCampaign != nil, before.election.postponedCampaign == nil {
             reached.postponedElections += 1
         }
     }

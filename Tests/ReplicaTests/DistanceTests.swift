@@ -101,16 +101,16 @@ import Testing
     }
 
     @Test func readsWaitForOffersOnlyWhereDistanceOutweighsTheDisks() {
-        func offers(_ roundTrips: Double..., commitTime: Double) -> ReplicationPolicy.CommitOffers {
+        func offers(_ roundTrips: Double..., commitTime: Double) -> Bool {
             Pipelining(
                 roundTrips: roundTrips.map { .milliseconds($0) }, voters: 3, commitTime: .milliseconds(commitTime)
             )
-            .commitOffers
+            .offersCommits
         }
-        #expect(offers(40, 40, commitTime: 59) == .completingQuorum)
-        #expect(offers(40, 40, commitTime: 60) == .committed)
-        #expect(offers(0.2, 40, commitTime: 0.25) == .committed)
-        #expect(offers(0.2, 0.2, commitTime: 0.25) == .off)
+        #expect(offers(40, 40, commitTime: 59))
+        #expect(!offers(40, 40, commitTime: 60))
+        #expect(!offers(0.2, 40, commitTime: 0.25))
+        #expect(!offers(0.2, 0.2, commitTime: 0.25))
     }
 }
 

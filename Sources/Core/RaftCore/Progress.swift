@@ -15,6 +15,9 @@ package struct Progress: Sendable {
         case snapshot(pending: LogIndex)
     }
 
+    /// With more payload bytes in flight, a commit offer would let reads wait for the bandwidth of the member's link.
+    private static let maxOfferedBytes = 256 << 10
+
     package let id: MemberID
     /// The member is known to have all entries up to here, durably.
     package private(set) var match: LogIndex = 0
@@ -97,6 +100,8 @@ package struct Progress: Sendable {
         case .snapshot: true
         }
     }
+
+    var mayGetCommitOffer: Bool { state == .replicate && isRecentlyActive && inflights.bytes <= Self.maxOfferedBytes }
 
     /// Whether an append without entries must be sent now.
     func wantsEmptyAppend(commit: LogIndex) -> Bool {

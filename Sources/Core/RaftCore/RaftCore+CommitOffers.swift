@@ -4,19 +4,15 @@
 import MoonraftBase
 
 extension RaftCore {
-    /// With more payload bytes in flight to a follower, reads would wait for the bandwidth of its link.
-    static let maxOfferedBytes = 256 << 10
-
     /// On a leader: no member has committed more than this in the current term.
     var maxCommitIndex: LogIndex { progress.reduce(commitIndex) { max($0, $1.offeredCommit) } }
 
     /// Tells the member at `position` what is committed as soon as it has stored the entries in flight.
     mutating func offerCommit(at position: Int) {
         let peer = progress[position]
-        guard peer.state == .replicate, peer.isRecentlyActive, hasCommittedInTerm else { return }
-        let mayComplete = policy.commitOffers == .completingQuorum && peer.inflights.bytes <= Self.maxOfferedBytes
-        let index = min(peer.next - 1, mayComplete ? commitIndex(completedBy: peer) : commitIndex)
-        guard index > max(peer.offeredCommit, peer.sentCommit) else { return }
+        guard peer.mayGetCommitOffer, hasCommittedInTerm else { return }
+        let index = commitIndex(completedBy: peer)
+        guard index > max(peer.offeredCommit, commitIndex) else { return }
         progress[position].offeredCommit = index
         sendNow(.commitOffer(index: index), to: peer.id, term: term)
     }
@@ -29,7 +25,7 @@ extension RaftCore {
         }
         // An offer cannot be withdrawn, so it ends before the membership changes.
         let limit = unappliedConfigChanges.first.map { $0 - 1 } ?? .max
-        return max(commitIndex, min(reached, limit))
+        return min(reached, limit, peer.next - 1)
     }
 
     mutating func acceptCommitOffer(index: LogIndex, from sender: MemberID) {

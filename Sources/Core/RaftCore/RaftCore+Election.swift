@@ -3,15 +3,6 @@
 import MoonraftBase
 
 extension RaftCore {
-    /// Why an election is started.
-    enum CampaignKind: Sendable {
-        /// Ask for votes first, without raising the term.
-        case preVote
-        case vote
-        /// The leader requested it, or a majority suspects the leader. Members in contact with the leader vote as well.
-        case transfer
-    }
-
     /// Advances time on a member that is not the leader.
     mutating func tickFollower() {
         if leader != nil, !isLeaderStalled { ticksWithoutHeartbeat += 1 }
@@ -105,7 +96,7 @@ extension RaftCore {
         if role == (response.isPreVote ? .preCandidate : .candidate) {
             record(vote: response.isGranted, of: voter)
         } else if response.isPreVote {
-            suspicion?.record(vote: response.isGranted, of: voter)
+            election.suspicion?.record(vote: response.isGranted, of: voter)
             campaignIfConfirmed()
         }
     }
@@ -132,7 +123,7 @@ extension RaftCore {
         raiseCommit(to: point.index)
         if role != .follower, hasUnappliedCommittedChange {
             becomeFollower(term: term, leader: nil)
-            postponedCampaign = configuration.preVote ? .preVote : .vote
+            election.postponedCampaign = configuration.preVote ? .preVote : .vote
         }
     }
 
@@ -143,8 +134,8 @@ extension RaftCore {
 
     /// Starts the election that was postponed because of a membership change, unless a leader is known by now.
     mutating func campaignIfPostponed() {
-        guard let kind = postponedCampaign, !hasUnappliedCommittedChange else { return }
-        postponedCampaign = nil
+        guard let kind = election.postponedCampaign, !hasUnappliedCommittedChange else { return }
+        election.postponedCampaign = nil
         if role == .follower, leader == nil || kind == .transfer { campaign(kind) }
     }
 
@@ -164,9 +155,7 @@ extension RaftCore {
     private mutating func becomePreCandidate() {
         precondition(role != .leader, "a leader asks for pre-votes in term \(term)")
         abandonReads()
-        votes = []
-        postponedCampaign = nil
-        suspicion = nil
+        election = Election()
         role = .preCandidate
         leader = nil
         electionElapsed = 0
@@ -196,12 +185,7 @@ extension RaftCore {
     }
 
     private mutating func record(vote isGranted: Bool, of voter: MemberID) {
-        if !votes.contains(where: { $0.id == voter }) { votes.append((voter, isGranted)) }
-        let votes = votes
-        let outcome = Quorum.outcome(confState) { voter in
-            votes.first { $0.id == voter }?.isGranted
-        }
-        switch outcome {
+        switch election.record(vote: isGranted, of: voter, in: confState) {
         case .pending:
             break
         case .won:
@@ -222,9 +206,7 @@ extension RaftCore {
         electionElapsed = 0
         heartbeatElapsed = 0
         randomizeElectionTimeout()
-        votes = []
-        postponedCampaign = nil
-        suspicion = nil
+        election = Election()
         transferTarget = nil
         uncommittedBytes = 0
         durability.commitOffer = 0

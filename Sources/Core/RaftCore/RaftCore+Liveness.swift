@@ -14,7 +14,7 @@ extension RaftCore {
             if let position = position(of: peer) { progress[position].heard() }
         } else if leader == peer, !isLeaderStalled {
             electionElapsed = 0
-            suspicion = nil
+            election.suspicion = nil
         }
     }
 

@@ -14,7 +14,9 @@ extension RaftCore {
         guard hasCommittedInTerm else { throw .notCommittedInTerm }
         do {
             _ = try confState.applying(change)
-            try checkCaughtUp(change)
+            try change.checkCaughtUp(
+                learners: progress.filter { confState.isLearner($0.id) },
+                percent: configuration.learnerPromotionPercent, of: log.stableIndex)
         } catch {
             throw .configChangeRejected(error)
         }
@@ -123,18 +125,18 @@ extension RaftCore {
     package func hasReplicated(_ index: LogIndex, to member: MemberID) -> Bool {
         member == id || position(of: member).map { progress[$0].match >= index && !progress[$0].isHalted } ?? false
     }
+}
 
-    /// Rejects the promotion of a learner while it is far behind. Until it catches up, it could not contribute to
-    /// any quorum.
-    private func checkCaughtUp(_ change: ConfigChange) throws(ConfigChangeError) {
-        let percent = UInt64(configuration.learnerPromotionPercent)
-        for step in change.changes where step.kind == .addVoter {
-            guard confState.isLearner(step.id), let position = position(of: step.id) else {
-                continue
-            }
-            let own = log.stableIndex
-            let lag = own / 100 * (100 - percent) + own % 100 * (100 - percent) / 100
-            if progress[position].match + lag < own {
+extension ConfigChange {
+    /// Rejects the promotion of a learner that has less than `percent` of the leader's log. Until it catches up, it could
+    /// not contribute to any quorum.
+    fileprivate func checkCaughtUp(learners: [Progress], percent: Int, of leaderIndex: LogIndex)
+        throws(ConfigChangeError)
+    {
+        let missing = UInt64(100 - percent)
+        let lag = leaderIndex / 100 * missing + leaderIndex % 100 * missing / 100
+        for step in changes where step.kind == .addVoter {
+            if learners.contains(where: { $0.id == step.id && $0.match + lag < leaderIndex }) {
                 throw .learnerBehind(step.id)
             }
         }

@@ -17,7 +17,7 @@ extension RaftCore {
     package mutating func halt() {
         isHalted = true
         deliveredIndex = appliedIndex
-        postponedCampaign = nil
+        election.postponedCampaign = nil
     }
 
     /// The next committed membership change that keeps this halted member from campaigning; nil if there is none.

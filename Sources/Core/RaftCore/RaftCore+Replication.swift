@@ -13,7 +13,7 @@ private struct SharedEntries {
 extension RaftCore {
     /// Handles a report of the host that `peer` is unreachable. Appends in flight are probably lost.
     package mutating func reportUnreachable(_ peer: MemberID) {
-        suspicion?.lostConnection(to: peer)
+        election.suspicion?.lostConnection(to: peer)
         campaignIfConfirmed()
         guard role == .leader, peer != id, let position = position(of: peer) else { return }
         progress[position].becameUnreachable()
@@ -40,7 +40,7 @@ extension RaftCore {
             }
             sendAppends(at: position, shared: &shared)
             announceCommit(at: position)
-            if policy.commitOffers != .off { offerCommit(at: position) }
+            if policy.offersCommits { offerCommit(at: position) }
         }
     }
 

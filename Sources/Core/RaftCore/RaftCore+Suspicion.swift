@@ -13,14 +13,14 @@ extension RaftCore {
     /// - Parameter unreachable: the members to which the host has no connection.
     package mutating func reportGone(_ peer: MemberID, unreachable: [MemberID]) {
         guard role == .follower, leader == peer, isInContactWithLeader else { return }
-        suspicion = Suspicion(own: id, absent: unreachable + [peer])
+        election.suspicion = Suspicion(own: id, absent: unreachable + [peer])
         askAwaitedVoters()
     }
 
     /// Repeats the requests, because a voter ignores them until it has evidence of its own.
     mutating func tickSuspicion() {
-        if electionElapsed >= configuration.electionTicks { suspicion = nil }
-        suspicion?.tick()
+        if electionElapsed >= configuration.electionTicks { election.suspicion = nil }
+        election.suspicion?.tick()
         campaignIfConfirmed()
         askAwaitedVoters()
     }
@@ -32,7 +32,7 @@ extension RaftCore {
     mutating func contest(_ request: Message.VoteRequest, of rival: MemberID) -> Bool {
         guard request.isPreVote, seeksSuccession else { return false }
         guard (log.lastTerm, log.lastIndex, rival) > (request.lastTerm, request.lastIndex, id) else {
-            suspicion?.yieldToRival()
+            election.suspicion?.yieldToRival()
             return false
         }
         requestPreVote(of: rival)
@@ -41,17 +41,18 @@ extension RaftCore {
 
     /// The new term deposes the leader in any case. So members that still trust it must vote too, as in a transfer.
     mutating func campaignIfConfirmed() {
-        if seeksSuccession, suspicion?.isConfirmed(by: confState) == true { campaign(.transfer) }
+        if seeksSuccession, election.suspicion?.isConfirmed(by: confState) == true { campaign(.transfer) }
     }
 
     /// Whether this member suspects its leader and could replace it now.
     private var seeksSuccession: Bool {
-        suspicion?.hasYielded == false && isPromotable && !isHalted && !isLogIncomplete && !durability.isStalled
+        election.suspicion?.hasYielded == false && isPromotable && !isHalted && !isLogIncomplete
+            && !durability.isStalled
             && !hasUnappliedCommittedChange && term < RaftLog.maxTerm
     }
 
     private mutating func askAwaitedVoters() {
-        guard seeksSuccession, let suspicion else { return }
+        guard seeksSuccession, let suspicion = election.suspicion else { return }
         for voter in suspicion.awaitedVoters(in: confState) { requestPreVote(of: voter) }
     }
 }

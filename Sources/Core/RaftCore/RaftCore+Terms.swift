@@ -6,40 +6,7 @@ extension RaftCore {
     /// Rejects messages that no correct member sends. Afterwards, arithmetic on their numbers is safe.
     func checkForm(of message: Message) throws(StepError) {
         guard message.to == id, message.from != id, message.from != 0 else { throw .misaddressed }
-        guard (1...RaftLog.maxTerm).contains(message.term) else { throw .malformed }
-        let maxIndex = RaftLog.maxIndex
-        let isSound: Bool
-        switch message.body {
-        case .voteRequest(let request):
-            isSound =
-                request.lastIndex <= maxIndex && request.lastTerm <= message.term
-                && request.known.index <= request.lastIndex
-        case .voteResponse(let response):
-            isSound = response.known.index <= maxIndex
-        case .append(let request):
-            isSound =
-                request.previousTerm <= message.term && request.commit <= maxIndex
-                && RaftLog.continues(
-                    request.entries, index: request.previousIndex, term: request.previousTerm)
-                && (request.entries.last?.term ?? 0) <= message.term
-        case .appendResponse(.accepted(let match)):
-            isSound = match <= maxIndex
-        case .appendResponse(.rejected(let previous, let hintIndex, let hintTerm)):
-            isSound =
-                previous <= maxIndex && hintIndex <= maxIndex && hintTerm <= message.term
-        case .heartbeat(let commit, _):
-            isSound = commit <= maxIndex
-        case .snapshot(let metadata):
-            isSound =
-                (1...maxIndex).contains(metadata.index)
-                && (1...message.term).contains(metadata.term)
-                && metadata.confState.isWellFormed && !metadata.confState.voters.isEmpty
-        case .readResponse(_, let index), .commitOffer(let index):
-            isSound = index <= maxIndex
-        case .heartbeatResponse, .newerTerm, .timeoutNow, .readRequest, .committed, .received:
-            isSound = true
-        }
-        guard isSound else { throw .malformed }
+        guard message.isWellFormed else { throw .malformed }
     }
 
     /// Handles a message with a higher term. Returns whether to process the message.
@@ -60,7 +27,7 @@ extension RaftCore {
             electionElapsed = elapsed
         case .voteResponse(let response) where response.isPreVote && response.isGranted:
             // The vote was granted for the next term, which this member has not started yet.
-            return (role == .preCandidate || suspicion != nil) && message.term == term + 1
+            return (role == .preCandidate || election.suspicion != nil) && message.term == term + 1
         case .append, .heartbeat, .snapshot:
             becomeFollower(term: message.term, leader: message.from)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
@@ -100,12 +67,12 @@ extension RaftCore {
         if role != .follower { becomeFollower(term: term, leader: sender) }
         leader = sender
         electionElapsed = 0
-        if suspicion != nil { suspicion = nil }
+        if election.suspicion != nil { election.suspicion = nil }
     }
 
     /// Whether this member is the leader or has recently heard from a leader that it does not suspect.
     var isInContactWithLeader: Bool {
-        configuration.checkQuorum && leader != nil && suspicion == nil
+        configuration.checkQuorum && leader != nil && election.suspicion == nil
             && electionElapsed < configuration.electionTicks
     }
 }

@@ -86,12 +86,8 @@ package struct RaftCore: Sendable {
     var random: SeededGenerator
 
     // Candidates.
-    var votes: [(id: MemberID, isGranted: Bool)] = []
-    /// An election to start once the committed membership changes have been applied.
-    var postponedCampaign: CampaignKind?
+    var election = Election()
     var lostLog = LostLog()
-    /// Set only on a follower that knows a leader.
-    var suspicion: Suspicion?
 
     // Leaders.
     /// One element per member, sorted by id.
@@ -211,7 +207,7 @@ package struct RaftCore: Sendable {
             handleReceived(index: index, from: from)
         case .timeoutNow:
             if role == .follower, !isHalted, leader == nil || leader == from {
-                if hasUnappliedCommittedChange { postponedCampaign = .transfer }
+                if hasUnappliedCommittedChange { election.postponedCampaign = .transfer }
                 campaign(.transfer)
             }
         case .readRequest(let id):
@@ -241,7 +237,7 @@ package struct RaftCore: Sendable {
         if role == .leader {
             updateOwnProgress()
             advanceCommit()
-            if policy.commitOffers == .completingQuorum { outbox.isReplicationDue = true }
+            if policy.offersCommits { outbox.isReplicationDue = true }
         } else {
             commitOfferedEntries()
         }
@@ -280,26 +276,8 @@ package struct RaftCore: Sendable {
     /// - Parameter wanted: the host still wants the entries from here on. `maxRetainedBytes` limits them too.
     package mutating func compactLog(through index: LogIndex, keepingFrom wanted: LogIndex? = nil) {
         let limit = min(index, appliedIndex, log.stableIndex)
-        func back(_ count: Int) -> LogIndex { limit - min(limit, UInt64(count)) }
-        var target = back(configuration.maxRetainedEntries)
-        if isAlone {
-            target = limit
-        } else if role == .leader {
-            var slowest = LogIndex.max
-            var slowestActive = LogIndex.max
-            for peer in progress where peer.id != id {
-                slowest = min(slowest, peer.match)
-                if peer.isRecentlyActive { slowestActive = min(slowestActive, peer.reach) }
-            }
-            target = min(target, max(slowestActive, back(configuration.maxCatchUpEntries)))
-            // Entries that every member has are no longer needed.
-            target = max(target, min(limit, slowest))
-        }
-        if let wanted {
-            // Tiny entries take much more memory than their bytes.
-            let maxWanted = configuration.maxRetainedBytes / (4 * MemoryLayout<Entry>.stride)
-            target = min(target, max(wanted - min(wanted, 1), back(maxWanted)))
-        }
+        let target = configuration.compactionTarget(
+            upTo: limit, keepingFrom: wanted, followers: isAlone || role == .leader ? progress : nil)
         log.compact(
             through: log.index(atLeast: target, keeping: configuration.maxRetainedBytes, before: limit))
     }

@@ -45,13 +45,9 @@ extension Replica {
     }
 
     private func proposeForwarded(_ entries: [[UInt8]], of request: PeerRequest, now: Instant) {
-        for (position, entry) in entries.enumerated() {
-            let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
-            guard EntryTag(command: entry) == tag else {
-                effects.warnings.append(
-                    "member \(request.from) forwarded a command with a wrong tag")
-                return reject(request, .requestTooLarge)
-            }
+        guard request.hasRightTags else {
+            effects.warnings.append("member \(request.from) forwarded a command with a wrong tag")
+            return reject(request, .requestTooLarge)
         }
         // The sender proposes them again, and rejects them itself once it knows as much as this leader.
         guard entries.allSatisfy({ rejection(of: $0) == nil }) else {
@@ -66,7 +62,7 @@ extension Replica {
             if !admitted.isEmpty { _ = try append(admitted) }
             leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
             let isFinal = space.isDiskFull && participation.info(of: request.from)?.knowsFullDisks == true
-            giveBack(space.postponed, of: request, isFinal ? .diskFull : .leaderChanged)
+            effects.messages += request.rejections(of: space.postponed, isFinal ? .diskFull : .leaderChanged)
         } catch {
             switch error {
             case .notLeader, .transferring:
@@ -79,26 +75,33 @@ extension Replica {
         }
     }
 
-    /// Returns commands to their member, with one response for each run of ascending `positions`. After `leaderChanged`
-    /// a member of any version proposes a command again at its next tick.
-    private func giveBack(_ positions: [Int], of request: PeerRequest, _ error: NodeError) {
-        var start = 0
-        for end in positions.indices where end + 1 == positions.count || positions[end + 1] != positions[end] + 1 {
-            let first = UInt64(positions[start])
-            respond(to: request, skipping: first, count: UInt64(end + 1 - start), .rejected(error))
-            start = end + 1
+    private func reject(_ request: PeerRequest, _ error: NodeError) {
+        effects.messages.append(request.rejection(skipping: 0, count: request.count, error))
+    }
+}
+
+extension PeerRequest {
+    fileprivate var hasRightTags: Bool {
+        guard case .propose(let entries) = body else { return true }
+        return entries.indices.allSatisfy {
+            EntryTag(command: entries[$0]) == EntryTag(run: run, number: number + UInt64($0))
         }
     }
 
-    private func reject(_ request: PeerRequest, _ error: NodeError) {
-        respond(to: request, skipping: 0, count: request.count, .rejected(error))
+    /// Returns commands to their member, with one response for each run of ascending `positions`. After `leaderChanged`
+    /// a member of any version proposes a command again at its next tick.
+    fileprivate func rejections(of positions: [Int], _ error: NodeError) -> [PeerMessage] {
+        var messages: [PeerMessage] = []
+        var start = 0
+        for end in positions.indices where end + 1 == positions.count || positions[end + 1] != positions[end] + 1 {
+            messages.append(rejection(skipping: UInt64(positions[start]), count: UInt64(end + 1 - start), error))
+            start = end + 1
+        }
+        return messages
     }
 
-    private func respond(to request: PeerRequest, skipping: UInt64, count: UInt64, _ body: PeerResponse.Body) {
-        effects.messages.append(
-            .response(
-                PeerResponse(
-                    from: raft.id, to: request.from, run: request.run, number: request.number + skipping,
-                    count: count, body: body)))
+    fileprivate func rejection(skipping: UInt64, count: UInt64, _ error: NodeError) -> PeerMessage {
+        .response(
+            PeerResponse(from: to, to: from, run: run, number: number + skipping, count: count, body: .rejected(error)))
     }
 }

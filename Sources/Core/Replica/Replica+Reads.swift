@@ -24,8 +24,7 @@ extension Replica {
             roundTrips: voters.compactMap(liveness.roundTrip), voters: voters.count,
             commitTime: leaderState.pace.commitTime(now: now))
         reads.depth = pipelining.readDepth
-        raft.policy.overlapsReadRounds = pipelining.readDepth > 1
-        raft.policy.commitOffers = machine.featureLevel >= .version07 ? pipelining.commitOffers : .off
+        pipelining.configure(&raft.policy, at: machine.featureLevel)
     }
 
     /// Starts one confirmation for all collected requests.

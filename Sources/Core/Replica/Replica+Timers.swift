@@ -21,7 +21,6 @@ extension Replica {
         countLateHeartbeats(pause)
         leadership.tick()
         raft.report(isDiskStalled: isStalled)
-        raft.policy.sendsNotices = machine.featureLevel >= .version07
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {

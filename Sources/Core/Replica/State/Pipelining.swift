@@ -1,5 +1,6 @@
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Decides how many messages a member spends to save round trips. Between close members, the CPU time of these messages
 /// costs more than they save. The measurements affect only speed, so they may be wrong.
@@ -12,7 +13,7 @@ struct Pipelining: Equatable {
 
     /// See ``ReadIndexQueue/depth``.
     let readDepth: Int
-    let commitOffers: ReplicationPolicy.CommitOffers
+    let offersCommits: Bool
 
     /// - Parameters:
     ///   - roundTrips: to the other voters that are connected.
@@ -24,10 +25,13 @@ struct Pipelining: Equatable {
         readDepth = min(1 + Int(farthest / Self.roundInterval), Self.maxReadDepth)
         // Reads wait for offered entries. That costs them little only if a commit takes not much longer than their own
         // round, which is not so with slow disks or full links.
-        if quorum >= Self.distance, commitTime < quorum * 3 / 2 {
-            commitOffers = .completingQuorum
-        } else {
-            commitOffers = farthest >= Self.distance ? .committed : .off
-        }
+        offersCommits = quorum >= Self.distance && commitTime < quorum * 3 / 2
+    }
+
+    /// Sets what Raft sends. Members of 0.6 know neither offers nor notices.
+    func configure(_ policy: inout ReplicationPolicy, at level: FeatureLevel) {
+        policy.overlapsReadRounds = readDepth > 1
+        policy.offersCommits = offersCommits && level >= .version07
+        policy.sendsNotices = level >= .version07
     }
 }
