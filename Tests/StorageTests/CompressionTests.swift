@@ -203,6 +203,20 @@ import Testing
         }
     }
 
+    @Test func aValueThatDiffersFromTheChecksumForHashesIsDamaged() throws {
+        let codec = RecordCodec()
+        var stored = try #require(records[6].withUnsafeBytes { codec.compress($0, with: .lz4).map(Array.init) })
+        let literals = try #require(Data(stored).range(of: Data("defgh".utf8)))
+        stored[literals.lowerBound] ^= 1
+        let backend = try open()
+        try backend.update(allowing: .lz4) { transaction throws(BackendError) in
+            try transaction.put(.key, StoredRecords.key(8), stored, append: true)
+        }
+        #expect(throws: BackendError.self) { try scanned(backend) }
+        var scrub = BackendScrub()
+        #expect(try scrub.step(BackendCheck(backend), maxBytes: .max) == [RevisionKey(main: 8, sub: 0)])
+    }
+
     @Test func theDictionaryOfFormat3HasNotChanged() {
         #expect(moonraft_crc32c(0, CompressionDictionary.bytes, CompressionDictionary.bytes.count) == 0xCCB2_DC34)
     }

@@ -70,6 +70,7 @@ package struct BackendScrub {
         var bytes = 0
         var isBeyondNewest = false
         var isPaused = false
+        let codec = RecordCodec()
         let walker = BackendFileWalker(file) {
             isPaused = bytes >= maxBytes
             return !isPaused && !isBeyondNewest
@@ -84,7 +85,12 @@ package struct BackendScrub {
             // Later records were written during the pass, and the first summary does not count them.
             isBeyondNewest = newest?.precedes(revision) == true
             if isBeyondNewest { return }
-            let isSound = newest == nil ? Self.decodes(stored, at: revision) : found.count(.key, key, stored) != nil
+            let isSound =
+                if newest == nil {
+                    Self.decodes(stored, at: revision)
+                } else {
+                    found.count(.key, key, stored).map(codec.matchesPlainChecksum) == true
+                }
             if !isSound { damaged.append(revision) }
             bytes += key.count + stored.count
             last = revision

@@ -114,6 +114,12 @@ final class RecordCodec {
         CompressedRecord.compression(of: stored) == .plain ? stored : CompressedRecord(stored).flatMap(decompress)
     }
 
+    /// True for a record that stores no checksum of its plain form.
+    func matchesPlainChecksum(_ stored: UnsafeRawBufferPointer) -> Bool {
+        guard let record = CompressedRecord(stored), record.plainChecksum != nil else { return true }
+        return decompress(record) != nil
+    }
+
     /// Continues a CRC32C with the plain form of a record; nil if it is malformed.
     func extend(_ checksum: UInt32, with stored: CompressedRecord) -> UInt32? {
         guard let own = stored.plainChecksum else {
@@ -149,8 +155,14 @@ final class RecordCodec {
     private func decompress(_ stored: CompressedRecord) -> UnsafeRawBufferPointer? {
         let plain = record.take(stored.plainBytes)
         let gap = Self.encode(stored.fields, leaving: stored.valueBytes, to: plain)
-        let isSound = codec.decompress(stored.fields.value, with: stored.compression, to: .init(rebasing: plain[gap]))
-        return isSound ? UnsafeRawBufferPointer(plain) : nil
+        guard codec.decompress(stored.fields.value, with: stored.compression, to: .init(rebasing: plain[gap])) else {
+            return nil
+        }
+        // Hashes trust this checksum, so no comparison of members would notice a value that differs from it.
+        if let checksum = stored.plainChecksum, checksum != moonraft_crc32c(0, plain.baseAddress, plain.count) {
+            return nil
+        }
+        return UnsafeRawBufferPointer(plain)
     }
 
     /// An imported record may be encoded in another way than `decompress` would restore.
