@@ -42,6 +42,12 @@ import Testing
         #expect(try sites.leaders(during: 200) == [1, 2, 3])
     }
 
+    @Test func slownessThatFollowsTheLeaderMovesItEverMoreRarely() throws {
+        let sites = try Sites(patience: .milliseconds(200))
+        sites.syncTime = { [unowned sites] in $0 == sites.leader ? 100 : 0 }
+        #expect(try sites.leaders(during: 180) == [1, 2, 3, 1, 2, 3])
+    }
+
     @Test func oneOfThePreferredMembersTakesOverAndStays() throws {
         let sites = try Sites()
         try sites.prefer(2, 3)
@@ -118,6 +124,15 @@ import Testing
         #expect(try sites.leaders(during: 20) == [2, 1])
     }
 
+    @Test(arguments: [(100, 0), (0, 100)])
+    func aManualMoveToAMemberThatHasJustBecomeSlowLasts(distance: Int, syncTime: Int) throws {
+        let sites = try Sites()
+        sites.distance = { $0 == 2 ? distance : 0 }
+        sites.syncTime = { $0 == 2 ? syncTime : 0 }
+        try sites.cluster.give(.transferLeadership(to: 2, Asked()), to: 1)
+        #expect(try sites.leaders(during: 30) == [2])
+    }
+
     @Test func aLeaderStaysWhileMembersOfAnOlderReleaseMayTakePart() throws {
         let sites = try Sites(maxFeatureLevel: .version06)
         try sites.prefer(3)
@@ -133,9 +148,9 @@ private final class Sites {
     var distance: (MemberID) -> Int = { _ in 0 }
     private(set) var ticks = 0
 
-    init(maxFeatureLevel: FeatureLevel? = nil) throws {
+    init(patience: Duration = .seconds(1), maxFeatureLevel: FeatureLevel? = nil) throws {
         cluster = try Cluster.led {
-            $0.replica.handOver.patience = .seconds(1)
+            $0.replica.handOver.patience = patience
             $0.replica.maxFeatureLevel = maxFeatureLevel
         }
         try leaders(during: 12)

@@ -176,6 +176,10 @@ final class ReplicaDriver {
         }
         if let soft = effects.softState {
             events.append(.leader(memberID: soft.leader ?? 0, term: soft.term))
+            // A manual move accepts the disk as it is now. In an idle cluster, only the sync of the vote shows that.
+            if soft.role == .leader, let time = parts.log.takeSyncSample() {
+                _ = parts.mailbox.offer(.syncMeasured(time))
+            }
         }
         // Publish an installed snapshot before the entries applied on top of it. In the other order, watchers would
         // treat the snapshot's events as already seen.

@@ -25,18 +25,26 @@ struct OwnCandidacy {
 
     /// - Parameter roundTrips: one for each other voter; nil if it is not reached.
     mutating func update(roundTrips: [Duration?], isLeader: Bool, now: Instant) {
-        let reached = roundTrips.compactMap { $0 }.sorted()
-        // This member is the nearest one of its quorum.
-        var roundTrip = ([.zero] + reached).dropFirst((roundTrips.count + 1) / 2).first
+        var roundTrip = Self.quorumRoundTrip(roundTrips)
         var syncTime = syncTimes.count < Self.minSyncSamples ? nil : syncTimes.sorted()[(syncTimes.count - 1) / 2]
         if let held, now < held.until, !isLeader {
             roundTrip = roundTrip.map { max($0, held.candidacy.quorumRoundTrip ?? .zero) }
             syncTime = syncTime.map { max($0, held.candidacy.syncTime ?? .zero) }
         }
         current.priority = priority
-        current.reachedVoters = reached.count
+        current.reachedVoters = roundTrips.count { $0 != nil }
         if Self.differs(roundTrip, from: current.quorumRoundTrip) { current.quorumRoundTrip = roundTrip }
         if Self.differs(syncTime, from: current.syncTime) { current.syncTime = syncTime }
+    }
+
+    /// The commit time by the latest samples alone. `current` needs several samples to show that this member has become slow.
+    func latestCommitTime(roundTrips: [Duration?]) -> Duration {
+        (syncTimes.last ?? .zero) + (Self.quorumRoundTrip(roundTrips) ?? .zero)
+    }
+
+    private static func quorumRoundTrip(_ roundTrips: [Duration?]) -> Duration? {
+        // This member is the nearest one of its quorum.
+        ([.zero] + roundTrips.compactMap { $0 }.sorted()).dropFirst((roundTrips.count + 1) / 2).first
     }
 
     /// Each change costs a Hello to every peer, so noise does not count.

@@ -10,6 +10,8 @@ struct Succession {
         let participation: Participation
         let liveness: PeerLiveness
         let now: Instant
+
+        var otherVoters: [MemberID] { raft.confState.voters.filter { $0 != raft.id } }
     }
 
     struct Attempt {
@@ -43,9 +45,10 @@ struct Succession {
         var manualMove: ManualMove?
     }
 
-    /// Two multiples of `ReplicaConfiguration.handOver.patience`: the wait for a preferred member, and the time for which a slow
-    /// leader's figures count against it.
+    /// The wait for a preferred member, as a multiple of that for a faster one.
     private static let priorityFactor = 3
+    /// A slow leader's figures count against it for this many times its wait. So terms grow longer if the slowness follows the
+    /// role, which matters because each new leader extends leases.
     private static let holdFactor = 30
     /// The longest pause after a failed transfer, in election timeouts.
     private static let maxPauseTimeouts = 8
@@ -103,7 +106,7 @@ struct Succession {
     /// - Returns: the transfer that Raft has given up in this tick.
     mutating func tick(in situation: Situation) -> Attempt? {
         let raft = situation.raft
-        let roundTrips = raft.confState.voters.filter { $0 != raft.id }.map(situation.liveness.roundTrip)
+        let roundTrips = situation.otherVoters.map(situation.liveness.roundTrip)
         own.update(roundTrips: roundTrips, isLeader: raft.role == .leader, now: situation.now)
         guard raft.role == .leader else { return nil }
         tenure.recentCommits = tenure.recentCommits.suffix(configuration.electionTicks / 2) + [raft.commitIndex]
@@ -124,7 +127,9 @@ struct Succession {
         for id in raft.confState.voters {
             guard let info = id == raft.id ? participation.peerInfo : participation.info(of: id) else { continue }
             if info.manualMoveTerm == raft.term, tenure.manualMove == nil {
-                tenure.manualMove = .holds(commitTime: ranking.commitTime(of: ranking.leader))
+                let roundTrips = situation.otherVoters.map(situation.liveness.latestRoundTrip)
+                let latest = own.latestCommitTime(roundTrips: roundTrips)
+                tenure.manualMove = .holds(commitTime: max(latest, ranking.commitTime(of: ranking.leader)))
             }
             tenure.priorities[id] = info.candidacy.priority
             if let earlier = earlierPriorities[id], earlier != info.candidacy.priority {
@@ -224,8 +229,8 @@ struct Succession {
         if reason == .lowerPriority {
             priorityPatience.attempted(now: situation.now)
         } else {
+            own.holdTimes(until: situation.now + speedPatience.time(at: situation.now) * Self.holdFactor)
             speedPatience.attempted(now: situation.now)
-            own.holdTimes(until: situation.now + configuration.handOver.patience * Self.holdFactor)
         }
         return target
     }

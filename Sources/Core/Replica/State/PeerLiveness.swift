@@ -34,6 +34,8 @@ struct PeerLiveness {
     /// Nil until a ping has returned on the current connection.
     func roundTrip(to peer: MemberID) -> Duration? { roundTrips.first { $0.peer == peer }?.recent.min() }
 
+    func latestRoundTrip(to peer: MemberID) -> Duration? { roundTrips.first { $0.peer == peer }?.recent.last }
+
     mutating func measured(roundTrip: Duration, to peer: MemberID) {
         if let position = roundTrips.firstIndex(where: { $0.peer == peer }) {
             roundTrips[position].recent = roundTrips[position].recent.suffix(Self.roundTripSamples - 1) + [roundTrip]
