@@ -43,8 +43,15 @@ final class SnapshotStream: CallHandler {
         }
     }
 
-    /// Commits the backend first, as etcd does, so that the snapshot contains all acknowledged writes.
+    /// A leader first catches up with what distant followers have acknowledged. If that fails, a snapshot is needed all the more.
     private func begin(_ call: ServerCall) {
+        let isLeader = context.status.leader.load(ordering: .relaxed) == context.node.memberID.rawValue
+        guard isLeader, !context.isReadable(serializable: false) else { return commit(call) }
+        context.whenReadIndexIsApplied(timeout: context.options.leaderWait) { [self] _ in commit(call) }
+    }
+
+    /// Commits the backend first, as etcd does, so that the snapshot contains all applied writes.
+    private func commit(_ call: ServerCall) {
         let query = PendingQuery<Void>(loopIndex: context.loop.index) { [self] response in
             switch response {
             case .success: copy(call)
