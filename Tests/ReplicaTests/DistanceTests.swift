@@ -82,11 +82,28 @@ import Testing
         #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.renewals == (voters == 3 ? [60] : []))
     }
 
-    @Test(arguments: [true, false]) func aRenewalSeesWhatAFollowerHasDoneToItsLease(isGrant: Bool) throws {
+    @Test(arguments: [1, 2] as [MemberID]) func aRenewalDoesNotWaitForTheDiskThatReadsWaitFor(member: MemberID) throws {
+        let cluster = try cluster(roundTrip: .milliseconds(1))
+        cluster.loseNothing()
+        try cluster.propose(Command.leaseGrant(id: 8, ttlSeconds: 60), by: 1)
+        cluster.stallDisks(of: [2, 3])
+        try cluster.put("offered", by: 1)
+        try cluster.pass(ticks: 2)
+        try cluster.propose(Command.leaseRevoke(id: 8), by: 1)
+        let reads = try (0..<20).map { _ in try cluster.ask(1) { .read($0) } }
+        for _ in 0..<3 { #expect(try cluster.ask(member) { .leaseRenew(7, $0) }.renewals == [60]) }
+        #expect(reads.allSatisfy { $0.responses.isEmpty })
+        try cluster.resumeDisks(of: [2, 3])
+        #expect(reads.allSatisfy { $0.mayRead })
+    }
+
+    @Test(arguments: [true, false], [1, 3] as [MemberID])
+    func aRenewalSeesWhatAFollowerHasDoneToItsLease(isGrant: Bool, member: MemberID) throws {
         let cluster = try cluster()
+        cluster.loseRaftMessages { if case .appendResponse = $0 { true } else { false } }
         let entry = isGrant ? Command.leaseGrant(id: 8, ttlSeconds: 30) : Command.leaseRevoke(id: 7)
         #expect(try cluster.propose(entry, by: 2).wasApplied)
-        let renewal = try cluster.ask(3) { .leaseRenew(isGrant ? 8 : 7, $0) }
+        let renewal = try cluster.ask(member) { .leaseRenew(isGrant ? 8 : 7, $0) }
         cluster.loseNothing()
         try cluster.pass(ticks: 2)
         #expect(renewal.renewals == [isGrant ? 30 : nil])

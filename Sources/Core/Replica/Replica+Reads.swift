@@ -100,13 +100,14 @@ extension Replica {
 
     /// Serves a query that a follower has sent in this term. If the two are a quorum, the query confirms itself.
     func serve(_ query: LeaderQuery, of follower: MemberID, now: Instant) {
-        guard hasAppliedInTerm, var index = raft.readIndex(confirmedBy: follower) else { return ask(query, since: now) }
-        if case .renew(let id, _) = query, machine.isGranted(lease: id), !leaderState.hasPendingRevocation(raft) {
-            // Offered entries take another round trip to commit here, and none of them can end this lease.
-            index = raft.commitIndex
-        }
-        if index <= machine.appliedIndex { return confirmed(query, since: now, now: now) }
-        reads.enqueue(ConfirmableRequest(.query(query), since: now), confirmedAt: index)
+        guard hasAppliedInTerm, let index = raft.readIndex(confirmedBy: follower) else { return ask(query, since: now) }
+        serve(query, since: now, readIndex: index, now: now)
+    }
+
+    func serve(_ query: LeaderQuery, since: Instant, readIndex: LogIndex, now: Instant) {
+        let index = leaderState.awaitedIndex(of: query, readIndex: readIndex, raft, machine)
+        if index <= machine.appliedIndex { return confirmed(query, since: since, now: now) }
+        reads.enqueue(ConfirmableRequest(.query(query), since: since), confirmedAt: index)
     }
 
     private func confirmed(_ query: LeaderQuery, since: Instant, now: Instant) {
@@ -120,8 +121,7 @@ extension Replica {
             // A new leader starts to count leases one election timeout late (`promote`). That covers a confirmation
             // that took less than half an election timeout.
             if now - since > configuration.electionTimeout / 2, !canReadWithoutRound {
-                reads.enqueue(ConfirmableRequest(.query(query), since: now))
-                return
+                return ask(query, since: now)
             }
             renew(id, requester, since: since, now: now)
         case .timeToLive(let id, let withKeys, let requester):

@@ -273,7 +273,9 @@ package final class Replica {
         }
         if !ready.committed.isEmpty { apply(ready.committed, now: now) }
         for context in ready.abandonedReads { abandon(context) }
-        for state in ready.readStates { reads.confirm(state) }
+        for state in ready.readStates {
+            for (query, since) in reads.confirm(state) { serve(query, since: since, readIndex: state.index, now: now) }
+        }
         if ready.softState != nil { reads.takeWaiting(beyond: raft.commitIndex).forEach(park) }
         if raft.leader != nil, proposals.hasParked { leaderFound(now: now) }
         if reads.hasConfirmed { serveReads(now: now) }

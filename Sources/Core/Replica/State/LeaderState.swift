@@ -57,15 +57,21 @@ struct LeaderState {
         hasAppliedInTerm = true
     }
 
-    /// Whether an entry that is not applied yet revokes a lease. Each entry is examined at most once.
-    mutating func hasPendingRevocation(_ raft: borrowing RaftCore) -> Bool {
-        for index in stride(from: max(revocations.searched, raft.appliedIndex) + 1, through: raft.lastIndex, by: 1) {
+    /// The entry that must be applied before a confirmed query is served.
+    ///
+    /// Offered entries take another round trip to commit here, or as long as a disk hangs. So a renewal does not wait for them
+    /// unless they may grant or end its lease. Each entry is examined at most once.
+    mutating func awaitedIndex(
+        of query: LeaderQuery, readIndex: LogIndex, _ raft: borrowing RaftCore, _ machine: StateMachine
+    ) -> LogIndex {
+        guard case .renew(let id, _) = query, machine.isGranted(lease: id) else { return readIndex }
+        for index in stride(from: max(revocations.searched, raft.appliedIndex) + 1, through: readIndex, by: 1) {
             if let entry = raft.log.entry(at: index), Command.kind(of: entry.data) == .leaseRevoke {
                 revocations.last = index
             }
+            revocations.searched = index
         }
-        revocations.searched = raft.lastIndex
-        return revocations.last > raft.appliedIndex
+        return revocations.last > raft.appliedIndex ? readIndex : min(readIndex, raft.commitIndex)
     }
 
     /// The leader's state is damaged, so it must not act on it.
