@@ -99,7 +99,7 @@ private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {
             Array(append.encoded().dropFirst(17)) == [1, 8, 1, 7, 1, 0, 1, 0, 2, 0xAA, 0xBB])
         #expect(
             sampleMessages().map { $0.encoded()[0] }.reduce(into: Set()) { $0.insert($1) }
-                == [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 17, 18, 19, 24, 25, 26, 42, 43, 45, 46])
+                == [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 24, 25, 26, 42, 43, 45, 46])
     }
 
     @Test func everyCutIsAnError() {
@@ -153,7 +153,7 @@ private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {
         var random = SplitMix(state: 7)
         var accepted = 0
         for round in 0..<scaled(4_000, long: 20_000) {
-            let kinds: [UInt8] = [1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 16, 17, 18, 19, 24, 25, 26, 32]
+            let kinds: [UInt8] = [1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 18, 19, 24, 25, 26, 32]
             var bytes: [UInt8] = [kinds[round % kinds.count]]
             for _ in 0..<Int.random(in: 16...60, using: &random) {
                 // Small bytes reach deeper than uniform ones.
