@@ -50,6 +50,20 @@ import Testing
         #expect(compressed == expected)
     }
 
+    @Test func aTransactionThatHasNoTimeLeftEndsOnlyItsOwnCompression() throws {
+        let backend = try open()
+        let records = (2...5).map { StoredRecords.record($0, value: StoredRecords.text(3_000)) }
+        for first in [0, 2] {
+            try backend.update(allowing: .lz4) { transaction throws(BackendError) in
+                try transaction.put(.key, StoredRecords.key(Int64(first + 2)), records[first], append: true)
+                transaction.endCompression()
+                try transaction.put(.key, StoredRecords.key(Int64(first + 3)), records[first + 1], append: true)
+            }
+        }
+        #expect(zip(try scanned(backend, decompresses: false), records).map { $0 != $1 } == [true, false, true, false])
+        #expect(try scanned(backend) == records)
+    }
+
     /// Watchers that caught up decompressed the values of all other keys too, and so kept an overloaded member overloaded.
     @Test func aScanDecompressesOnlyTheValuesThatItNeeds() throws {
         let backend = try open()

@@ -24,6 +24,9 @@ final class BackendThread: Sendable {
 
     /// After this many bytes of records, the first second without a write returns their free memory to the system.
     private static let burstBytes = 64 << 20
+    /// A commit that is behind compresses for this long. It does not stop altogether, because compression helps if
+    /// the cause is a slow disk.
+    private static let compressionTimeWhenBehind = Duration.milliseconds(25)
 
     let backend: Backend
     /// Nil if the disk has no budget.
@@ -32,6 +35,8 @@ final class BackendThread: Sendable {
     let fatal: FatalHandler
     let status: NodeStatus
     private let slowTime: Duration
+    /// With this many bytes in the running commit and the next one, large writes wait.
+    private let backlogBytes: Int
     private let keyCount: @Sendable () -> Int
     private let onCommitted: @Sendable (PendingCommit) -> Void
     private let onDiskMeasured: @Sendable (DiskRoom) -> Void
@@ -45,7 +50,7 @@ final class BackendThread: Sendable {
     let rebuildThread = Mutex<OwnedThread?>(nil)
 
     init(
-        backend: Backend, volume: DataVolume? = nil, slowTime: Duration, status: NodeStatus,
+        backend: Backend, volume: DataVolume? = nil, slowTime: Duration, backlogBytes: Int = .max, status: NodeStatus,
         report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
         keyCount: @escaping @Sendable () -> Int = { 0 },
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
@@ -56,6 +61,7 @@ final class BackendThread: Sendable {
         self.backend = backend
         self.status = status
         self.slowTime = slowTime
+        self.backlogBytes = backlogBytes
         self.fatal = fatal
         self.onCommitted = onCommitted
         self.volume = volume
@@ -152,11 +158,14 @@ final class BackendThread: Sendable {
 
     /// Commits, and waits for as long as the disk is full.
     private func update(_ pending: PendingCommit) throws(BackendError) {
+        let isBehind = status.pendingBytes.load(ordering: .relaxed) > backlogBytes / 2
         var shortage: BackendError?
         for attempt in 1... {
             do throws(BackendError) {
                 return try backend.update(allowing: status.featureLevel.compression) {
-                    transaction throws(BackendError) in try transaction.write(pending)
+                    transaction throws(BackendError) in
+                    let deadline = isBehind ? Instant.now + Self.compressionTimeWhenBehind : nil
+                    try transaction.write(pending, compressingUntil: deadline)
                 }
             } catch {
                 // If LMDB could not write its meta page, it rejects all later transactions. The file is not damaged.

@@ -1,14 +1,17 @@
 // Writes the changes of the state machine to the backend.
 
+import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
 
 extension BackendTransaction {
     /// Writes everything that belongs to one commit of the state machine.
-    package func write(_ pending: PendingCommit) throws(BackendError) {
+    package func write(_ pending: PendingCommit, compressingUntil deadline: Instant? = nil) throws(BackendError) {
         try pending.records?.forEach { revision, isTombstone, bytes throws(BackendError) in
+            if let deadline, Instant.now > deadline { endCompression() }
             try RevisionKey(main: revision.main, sub: revision.sub, isTombstone: isTombstone)
                 .withBytes { key throws(BackendError) in try put(.key, key: key, value: bytes, append: true) }
         }

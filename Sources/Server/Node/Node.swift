@@ -129,8 +129,8 @@ package final class Node: Sendable {
                     bus.publish([.slowDisk(operation: .walSync, took: took)])
                 })
             backend = BackendThread(
-                backend: opened.backend, volume: opened.volume, slowTime: slow, status: status, report: report,
-                fatal: fatal,
+                backend: opened.backend, volume: opened.volume, slowTime: slow, backlogBytes: options.memory.backlog,
+                status: status, report: report, fatal: fatal,
                 keyCount: { [store] in store.keyCount },
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
                 onDiskMeasured: { mailbox.post(.diskMeasured($0)) },

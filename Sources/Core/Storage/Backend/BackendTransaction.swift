@@ -10,7 +10,7 @@ package final class BackendTransaction {
     /// Nil for a file without checksums.
     private var summary: BackendSummary?
     /// How records are compressed where that saves space.
-    let compression: Compression
+    private(set) var compression: Compression
 
     /// Begins a transaction, runs `body` and commits. If `body` throws, nothing changes.
     static func run<Result>(
@@ -50,6 +50,9 @@ package final class BackendTransaction {
         self.summary = summary
         compression = if let summary, environment.wantsCompression { max(allowed, summary.compression) } else { .plain }
     }
+
+    /// Leaves the further records of this transaction plain.
+    package func endCompression() { compression = .plain }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
     /// pages completely. Without it an existing value is replaced. The records that describe the file itself, such as
