@@ -36,7 +36,7 @@ extension Replica {
     /// applied ahead of the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
     /// voter have nowhere else to go.
     var isStalled: Bool {
-        let backlogSince = backend.blockingSince(lastIndex: raft.lastIndex)
+        let backlogSince = backend.blockingSince(lastIndex: raft.log.lastIndex)
         guard let since = backlogSince ?? ticker.diskSilentSince, !isSoleVoter else { return false }
         return ticker.lastTick > since + configuration.requestTimeout
     }

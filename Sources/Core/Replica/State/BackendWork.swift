@@ -99,7 +99,9 @@ struct BackendWork {
     }
 
     /// Since when a commit has kept this member from taking entries; nil if none does.
-    @inline(__always) func blockingSince(lastIndex: LogIndex) -> Instant? {
+    ///
+    /// This changes nothing. It is `mutating` because the replica would otherwise copy this value for every request.
+    @inline(__always) mutating func blockingSince(lastIndex: LogIndex) -> Instant? {
         guard schedule.isBacklogFull || disk.missedCommit > lastIndex, !isCommitWaitingForLog else { return nil }
         return schedule.committingSince
     }
