@@ -2,16 +2,28 @@ import MoonraftCryptography
 
 /// Why an archive cannot be read or written: one line for an operator.
 package struct ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
-    package let description: String
-    /// The object does not exist. A member may have merged it into another one, or it may have expired.
-    var isMissingObject = false
-
-    package init(_ description: String) { self.description = description }
-
-    init(missing object: String) {
-        description = "\(object) does not exist"
-        isMissingObject = true
+    /// What a caller can do about the error.
+    package enum Kind: Sendable {
+        /// The object does not exist. A member may have merged it into another one, or it may have expired.
+        case missing
+        /// The store cannot be reached or read now. The same call may succeed later.
+        case unavailable
+        /// Object Lock forbids the delete.
+        case locked
+        case other
     }
+
+    package let description: String
+    package var kind: Kind
+
+    package init(_ description: String, kind: Kind = .other) {
+        self.description = description
+        self.kind = kind
+    }
+
+    init(missing object: String) { self.init("\(object) does not exist", kind: .missing) }
+
+    var isMissingObject: Bool { kind == .missing }
 }
 
 /// A directory or a bucket. Its objects never change. All calls block, and any thread may make them.
