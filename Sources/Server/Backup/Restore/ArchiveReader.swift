@@ -261,7 +261,7 @@ package struct ArchiveReader {
             do { return try step() } catch {
                 let reason = name.map { "\(store.location)/\($0.text): \(error)" } ?? "\(error)"
                 var failure = Self.failure(reason, lastGood: good.description, good.revision)
-                failure.isMissingObject = (error as? ArchiveError)?.isMissingObject == true
+                failure.kind = (error as? ArchiveError)?.kind ?? .other
                 throw failure
             }
         }
