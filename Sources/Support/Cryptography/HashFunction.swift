@@ -6,6 +6,15 @@ package enum HashFunction: Int32, Sendable {
     case sha256
     case sha384
     case sha512
+    /// Only for the checksum header of S3. Check ``isAvailable`` first.
+    case md5
+
+    /// In FIPS mode, OpenSSL has no MD5.
+    package var isAvailable: Bool {
+        guard let state = moonraft_running_hash_create(rawValue) else { return false }
+        moonraft_running_hash_free(state)
+        return true
+    }
 
     package func hash(_ bytes: UnsafeRawBufferPointer) -> Digest {
         Digest { moonraft_hash(rawValue, bytes.baseAddress, bytes.count, $0) }

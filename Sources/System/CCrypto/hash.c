@@ -13,27 +13,27 @@
 #include "internal.h"
 
 // Finding an algorithm takes longer than hashing a short string, so each is looked up once and kept.
-static EVP_MD *functions[4];
+static EVP_MD *functions[MOONRAFT_HASH_COUNT];
 static EVP_MAC *hmac;
 // Each thread keeps a context for short strings, because a new one costs half as much as the hash.
 static pthread_key_t thread_context;
 static int has_thread_context;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-static const char *const names[] = {"SHA1", "SHA256", "SHA384", "SHA512"};
+static const char *const names[] = {"SHA1", "SHA256", "SHA384", "SHA512", "MD5"};
 
 static void free_context(void *context) { EVP_MD_CTX_free(context); }
 
 static void fetch(void) {
     has_thread_context = pthread_key_create(&thread_context, free_context) == 0;
-    for (int i = 0; i < 4; i++) functions[i] = EVP_MD_fetch(NULL, names[i], NULL);
+    for (int i = 0; i < MOONRAFT_HASH_COUNT; i++) functions[i] = EVP_MD_fetch(NULL, names[i], NULL);
     hmac = EVP_MAC_fetch(NULL, "HMAC", NULL);
     ERR_clear_error();
 }
 
 const EVP_MD *moonraft_md(int function) {
     pthread_once(&once, fetch);
-    return function >= 0 && function < 4 ? functions[function] : NULL;
+    return function >= 0 && function < MOONRAFT_HASH_COUNT ? functions[function] : NULL;
 }
 
 int moonraft_hash(int function, const void *bytes, size_t count, uint8_t *out) {

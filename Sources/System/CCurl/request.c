@@ -1,10 +1,14 @@
 #include "ccurl.h"
 
 #include <curl/curl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdio.h>
 
 #include "buffer.h"
+
+enum { MAX_HEADER_BYTES = 256, MAX_UNSENT_BYTES = 16 << 10, MAX_CONNECT_SECONDS = 10 };
 
 struct moonraft_curl {
     CURL *handle;
@@ -13,7 +17,8 @@ struct moonraft_curl {
     size_t max_body_bytes;
     int uses_http2;
     int grpc_status;
-    char etag[256];
+    char etag[MAX_HEADER_BYTES];
+    char content_range[MAX_HEADER_BYTES];
     char error[CURL_ERROR_SIZE];
 };
 
@@ -56,6 +61,8 @@ void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file,
     curl_easy_setopt(client->handle, CURLOPT_SSLKEY, key_file);
 }
 
+void moonraft_curl_bypass_proxy(moonraft_curl *client) { curl_easy_setopt(client->handle, CURLOPT_PROXY, ""); }
+
 void moonraft_curl_use_http2(moonraft_curl *client) { client->uses_http2 = 1; }
 
 static size_t take_body(char *bytes, size_t size, size_t count, void *context) {
@@ -64,12 +71,19 @@ static size_t take_body(char *bytes, size_t size, size_t count, void *context) {
     return count <= client->max_body_bytes - client->body.count && buffer_append(&client->body, bytes, count) ? count : 0;
 }
 
+// Copies the value if the line begins with `name`.
+static void keep_header(const char *line, size_t count, const char *name, char value[MAX_HEADER_BYTES]) {
+    size_t start = strlen(name);
+    if (count > start && count < MAX_HEADER_BYTES && curl_strnequal(line, name, start)) {
+        snprintf(value, MAX_HEADER_BYTES, "%.*s", (int)(count - start), line + start);
+    }
+}
+
 static size_t take_header(char *line, size_t size, size_t count, void *context) {
     moonraft_curl *client = context;
     count *= size;
-    if (count > 5 && count < sizeof client->etag && curl_strnequal(line, "etag:", 5)) {
-        snprintf(client->etag, sizeof client->etag, "%.*s", (int)count - 5, line + 5);
-    }
+    keep_header(line, count, "etag:", client->etag);
+    keep_header(line, count, "content-range:", client->content_range);
     char number[8];
     if (count > 12 && curl_strnequal(line, "grpc-status:", 12)) {
         snprintf(number, sizeof number, "%.*s", count < 20 ? (int)count - 12 : 7, line + 12);
@@ -78,13 +92,26 @@ static size_t take_header(char *line, size_t size, size_t count, void *context) 
     return count;
 }
 
+// libcurl counts bytes as sent when the kernel takes them. If the kernel took megabytes at once, a slow line would look silent
+// while it carries them.
+static int limit_unsent_bytes(void *context, curl_socket_t descriptor, curlsocktype purpose) {
+    int bytes = MAX_UNSENT_BYTES;
+    setsockopt(descriptor, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+    return CURL_SOCKOPT_OK;
+}
+
+static int is_permanent(CURLcode code) {
+    return code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_URL_MALFORMAT || code == CURLE_PEER_FAILED_VERIFICATION
+        || code == CURLE_SSL_CACERT_BADFILE || code == CURLE_WRITE_ERROR;
+}
+
 moonraft_curl_response moonraft_curl_send(
     moonraft_curl *client, const char *method, const char *url, const void *body, size_t count, size_t max_response_bytes,
     long silence_seconds) {
     CURL *handle = client->handle;
     client->body.count = 0;
     client->max_body_bytes = max_response_bytes;
-    client->etag[0] = client->error[0] = 0;
+    client->etag[0] = client->content_range[0] = client->error[0] = 0;
     client->grpc_status = -1;
     curl_easy_setopt(handle, CURLOPT_URL, url);
     curl_easy_setopt(handle, CURLOPT_CUSTOMREQUEST, method);
@@ -97,7 +124,8 @@ moonraft_curl_response moonraft_curl_send(
     // libcurl 7.88 fails the second request on an HTTP/2 connection without TLS (findings/second-call-without-tls.sh).
     if (client->uses_http2 && curl_strnequal(url, "http:", 5)) curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
     curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, silence_seconds);
+    curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, silence_seconds < MAX_CONNECT_SECONDS ? silence_seconds : (long)MAX_CONNECT_SECONDS);
+    curl_easy_setopt(handle, CURLOPT_SOCKOPTFUNCTION, limit_unsent_bytes);
     curl_easy_setopt(handle, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl_easy_setopt(handle, CURLOPT_LOW_SPEED_TIME, silence_seconds);
     curl_easy_setopt(handle, CURLOPT_WRITEFUNCTION, take_body);
@@ -109,7 +137,9 @@ moonraft_curl_response moonraft_curl_send(
     CURLcode code = curl_easy_perform(handle);
     moonraft_curl_response response = {
         .error = client->error[0] ? client->error : curl_easy_strerror(code),
+        .is_error_permanent = is_permanent(code),
         .etag = client->etag,
+        .content_range = client->content_range,
         .grpc_status = client->grpc_status,
         .body = client->body.bytes,
         .count = client->body.count,

@@ -41,6 +41,7 @@ package final class LongRead: Sendable {
     private let maxSeconds: UInt64
     private let maxGrowthBytes: UInt64
     private let timeout: Duration
+    private let exemptions: [Limit]
     private let hasProgressed = Atomic(false)
     private let isOverrun = Atomic(false)
     /// Nil after an overrun, so a reader that hangs does not keep a replaced file open.
@@ -48,7 +49,7 @@ package final class LongRead: Sendable {
 
     init(
         _ purpose: String, of environment: BackendEnvironment, inUseBytes: UInt64,
-        _ configuration: BackendConfiguration,
+        _ configuration: BackendConfiguration, exemptFrom exemptions: [Limit],
         release: @escaping @Sendable () -> Void
     ) throws(BackendError) {
         let size = try environment.usedBytes()
@@ -59,6 +60,7 @@ package final class LongRead: Sendable {
         // Leave room for the writer's commits, whatever is being read.
         let room = min(map - min(map, size + map / 16), DiskSpace.freeBytes(environment.path) / 2)
         self.purpose = purpose
+        self.exemptions = exemptions
         path = environment.path
         startBytes = size
         let isCompressed = environment.hasCompressedRecords.load(ordering: .relaxed)
@@ -96,11 +98,11 @@ package final class LongRead: Sendable {
             running?.times = times
             let grown = max(startBytes, (try? read.environment.usedBytes()) ?? 0) - startBytes
             let limit: Limit
-            if grown > maxGrowthBytes {
+            if grown > maxGrowthBytes, !exemptions.contains(.growth) {
                 limit = .growth
-            } else if now - times.progress > timeout {
+            } else if now - times.progress > timeout, !exemptions.contains(.progress) {
                 limit = .progress
-            } else if (now - times.start).wholeSeconds > maxSeconds {
+            } else if (now - times.start).wholeSeconds > maxSeconds, !exemptions.contains(.duration) {
                 limit = .duration
             } else {
                 return nil
@@ -132,15 +134,18 @@ extension Backend {
     /// - Parameters:
     ///   - purpose: names the read in the log.
     ///   - maxGrowthBytes: replaces the configured limit.
+    ///   - exemptions: the limits that do not apply to this read.
     ///   - release: called on the writer's thread at a limit, and must not block. It must make the reader's transaction
     ///     end even if the reader hangs. A reader that waits only for the backend's own disk needs none.
     package func beginLongRead(
-        _ purpose: String, maxGrowthBytes: UInt64? = nil, release: @escaping @Sendable () -> Void = {}
+        _ purpose: String, maxGrowthBytes: UInt64? = nil, exemptFrom exemptions: [LongRead.Limit] = [],
+        release: @escaping @Sendable () -> Void = {}
     ) throws(BackendError) -> LongRead {
         var limits = configuration
         limits.maxGrowthUnderSnapshot = maxGrowthBytes ?? limits.maxGrowthUnderSnapshot
         let inUse = limits.maxGrowthUnderSnapshot == nil ? try sizes().inUseBytes : 0
-        let read = try LongRead(purpose, of: environment, inUseBytes: inUse, limits, release: release)
+        let read = try LongRead(
+            purpose, of: environment, inUseBytes: inUse, limits, exemptFrom: exemptions, release: release)
         longReads.add(read)
         return read
     }

@@ -15,6 +15,8 @@ enum {
     MOONRAFT_SHA256,
     MOONRAFT_SHA384,
     MOONRAFT_SHA512,
+    MOONRAFT_MD5,
+    MOONRAFT_HASH_COUNT,
 };
 
 // The size of the longest digest. Every `out` below has room for it.

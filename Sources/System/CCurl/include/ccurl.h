@@ -16,6 +16,8 @@ void moonraft_curl_add_header(moonraft_curl *client, const char *line);
 void moonraft_curl_sign(moonraft_curl *client, const char *scope, const char *key_id, const char *secret);
 void moonraft_curl_trust(moonraft_curl *client, const char *authorities_file);
 void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file, const char *key_file);
+// Ignores the variables that name a proxy.
+void moonraft_curl_bypass_proxy(moonraft_curl *client);
 // HTTP/2 without an upgrade, as gRPC needs it.
 void moonraft_curl_use_http2(moonraft_curl *client);
 
@@ -24,14 +26,18 @@ typedef struct {
     // 0 if there was no complete response. `error` says why.
     long status;
     const char *error;
+    // Whether a repeated request would have the same error, such as a certificate that is not trusted.
+    int is_error_permanent;
+    // The values of these headers, with their white space; empty without one.
     const char *etag;
+    const char *content_range;
     // From the headers or the trailers; -1 without one.
     int grpc_status;
     const void *body;
     size_t count;
 } moonraft_curl_response;
 
-// Blocks until the response is complete, or the server has been silent for `silence_seconds`. It follows no redirects, and takes
+// Blocks until the response is complete, or no byte has moved for `silence_seconds`. It follows no redirects, and takes
 // proxies from the usual variables. Only PUT and POST send the body.
 moonraft_curl_response moonraft_curl_send(
     moonraft_curl *client, const char *method, const char *url, const void *body, size_t count, size_t max_response_bytes,
