@@ -226,11 +226,33 @@ package nonisolated struct Moonraftpb_ConsoleBackups: Sendable {
   /// Whether this member's last attempt has failed.
   package var failing: Bool = false
 
+  /// The age of the oldest point from which every later one can be restored. Absent if there is none.
+  package var windowStartAgeSeconds: Int64 {
+    get {_windowStartAgeSeconds ?? 0}
+    set {_windowStartAgeSeconds = newValue}
+  }
+  /// Returns true if `windowStartAgeSeconds` has been explicitly set.
+  package var hasWindowStartAgeSeconds: Bool {self._windowStartAgeSeconds != nil}
+  /// Clears the value of `windowStartAgeSeconds`. Subsequent reads from it will return its default value.
+  package mutating func clearWindowStartAgeSeconds() {self._windowStartAgeSeconds = nil}
+
+  /// The time since a base backup was last read back. Absent if none was.
+  package var proofAgeSeconds: Int64 {
+    get {_proofAgeSeconds ?? 0}
+    set {_proofAgeSeconds = newValue}
+  }
+  /// Returns true if `proofAgeSeconds` has been explicitly set.
+  package var hasProofAgeSeconds: Bool {self._proofAgeSeconds != nil}
+  /// Clears the value of `proofAgeSeconds`. Subsequent reads from it will return its default value.
+  package mutating func clearProofAgeSeconds() {self._proofAgeSeconds = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _ageSeconds: Int64? = nil
+  fileprivate var _windowStartAgeSeconds: Int64? = nil
+  fileprivate var _proofAgeSeconds: Int64? = nil
 }
 
 /// Another member, as this one sees it.
@@ -680,7 +702,7 @@ nonisolated extension Moonraftpb_ConsoleFiguresResponse: SwiftProtobuf.Message, 
 
 nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsoleBackups"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}age_seconds\0\u{1}late\0\u{1}failing\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}age_seconds\0\u{1}late\0\u{1}failing\0\u{3}window_start_age_seconds\0\u{3}proof_age_seconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -691,6 +713,8 @@ nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeSingularInt64Field(value: &self._ageSeconds) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.late) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.failing) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self._windowStartAgeSeconds) }()
+      case 5: try { try decoder.decodeSingularInt64Field(value: &self._proofAgeSeconds) }()
       default: break
       }
     }
@@ -710,6 +734,12 @@ nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftPro
     if self.failing != false {
       try visitor.visitSingularBoolField(value: self.failing, fieldNumber: 3)
     }
+    try { if let v = self._windowStartAgeSeconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._proofAgeSeconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -717,6 +747,8 @@ nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftPro
     if lhs._ageSeconds != rhs._ageSeconds {return false}
     if lhs.late != rhs.late {return false}
     if lhs.failing != rhs.failing {return false}
+    if lhs._windowStartAgeSeconds != rhs._windowStartAgeSeconds {return false}
+    if lhs._proofAgeSeconds != rhs._proofAgeSeconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -10,6 +10,8 @@ package enum DiskSpace {
         let free: UInt64
         let needed: UInt64
 
+        package var lackingBytes: UInt64 { needed - min(free, needed) }
+
         package var description: String {
             "a copy needs \(needed) free bytes on the disk of \(directory), but only \(free) are free"
         }
