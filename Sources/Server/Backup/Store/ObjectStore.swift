@@ -10,6 +10,8 @@ package struct ArchiveError: Error, Equatable, Sendable, CustomStringConvertible
         case unavailable
         /// Object Lock forbids the delete.
         case locked
+        /// The object was read, and its content is wrong.
+        case damaged
         case other
     }
 
@@ -92,7 +94,7 @@ extension ObjectStore {
             }
             if let last = try decryptor.take()?.finish() { try consume(last) }
         } catch let error as AgeError {
-            throw ArchiveError("\(location)/\(name): \(error)")
+            throw ArchiveError("\(location)/\(name): \(error)", kind: error == .noIdentityFits ? .other : .damaged)
         }
     }
 }

@@ -53,7 +53,7 @@ package enum AgeHeader {
             guard fileKey == nil, arguments[0].elementsEqual("X25519".utf8) else { continue }
             fileKey = try unwrap(arguments, body, with: identities)
         }
-        guard let fileKey else { throw AgeError("it is encrypted for none of the given identities") }
+        guard let fileKey else { throw AgeError.noIdentityFits }
         let expected = code(of: Array(bytes[..<(end.startIndex + 3)]), fileKey)
         guard Secret.equal(try decoded(end.dropFirst(4)), expected) else { throw AgeError("its age header is damaged") }
         return (fileKey, end.endIndex + 1)

@@ -4,6 +4,9 @@ import CMoonraftCrypto
 
 /// Why a key or a file of age cannot be used. The text never contains a secret.
 package struct AgeError: Error, Equatable, Sendable, CustomStringConvertible {
+    /// The file may be intact.
+    package static let noIdentityFits = AgeError("it is encrypted for none of the given identities")
+
     package let description: String
 
     init(_ description: String) { self.description = description }
