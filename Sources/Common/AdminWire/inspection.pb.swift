@@ -290,7 +290,7 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
 
   package var problems: [Moonraftpb_MemberProblem] = []
 
-  /// Absent if the cluster has no record of the requested time.
+  /// Absent if the cluster has no record of the requested time, or if there are `candidates`.
   package var point: Moonraftpb_PointInTime {
     get {_point ?? Moonraftpb_PointInTime()}
     set {_point = newValue}
@@ -299,6 +299,9 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
   package var hasPoint: Bool {self._point != nil}
   /// Clears the value of `point`. Subsequent reads from it will return its default value.
   package mutating func clearPoint() {self._point = nil}
+
+  /// If a leader's clock was wrong around the requested time: the revisions that it can mean, in ascending order.
+  package var candidates: [Int64] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1172,7 +1175,7 @@ nonisolated extension Moonraftpb_PointInTime: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{1}candidates\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1187,6 +1190,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
       case 5: try { try decoder.decodeSingularBoolField(value: &self.hasAuthors_p) }()
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._point) }()
+      case 8: try { try decoder.decodeRepeatedInt64Field(value: &self.candidates) }()
       default: break
       }
     }
@@ -1218,6 +1222,9 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     try { if let v = self._point {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     } }()
+    if !self.candidates.isEmpty {
+      try visitor.visitPackedInt64Field(value: self.candidates, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1229,6 +1236,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.hasAuthors_p != rhs.hasAuthors_p {return false}
     if lhs.problems != rhs.problems {return false}
     if lhs._point != rhs._point {return false}
+    if lhs.candidates != rhs.candidates {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
