@@ -53,6 +53,7 @@ func archiveHarnesses() throws -> [Harness] {
             _ = response.problem
             try check(!response.elements.isEmpty)
         },
+        Harness("range of a response", texts: ["bytes 0-9/10"]) { try accepted(ContentRange($0)) },
         Harness("credentials", texts: ["[default]\naws_access_key_id = a\naws_secret_access_key = b\n"]) {
             try accepted(AWSCredentials(profile: "default", in: $0))
         },

@@ -31,7 +31,7 @@ class Bucket:
         threading.Thread(target=self.proxy.serve_forever, daemon=True).start()
         self.url = "http://127.0.0.1:%d" % self.proxy.server_port
         self.variables = {"AWS_ENDPOINT_URL": self.url, "AWS_ACCESS_KEY_ID": "first", "AWS_SECRET_ACCESS_KEY": "secret",
-                          "no_proxy": "127.0.0.1"}
+                          "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": "127.0.0.1"}
         self.client = boto3.client("s3", endpoint_url=self.direct, aws_access_key_id="test", aws_secret_access_key="test",
                                    region_name="us-east-1")
         eventually(self._is_up, 60, 0.2)
@@ -60,8 +60,9 @@ class Bucket:
                         response = error
                     status, headers, content = response.status, response.headers, response.read()
                 self.send_response(status)
-                if "ETag" in headers:
-                    self.send_header("ETag", headers["ETag"])
+                for name in ("ETag", "Content-Range"):
+                    if name in headers:
+                        self.send_header(name, headers[name])
                 self.send_header("Content-Length", str(len(content)))
                 self.end_headers()
                 self.wfile.write(content)

@@ -53,10 +53,9 @@ final class ArchiveContext: Sendable {
         }
     }
 
-    private static let maxCallTime = Duration.seconds(1_800)
-
     let options: BackupOptions
     let store: any ObjectStore
+    let copier: BaseCopier
     let node: Node
     let shared: SharedBackups
     let clock: ArchiveClock
@@ -71,6 +70,7 @@ final class ArchiveContext: Sendable {
     ) {
         self.options = options
         self.store = store
+        copier = BaseCopier(storeCanHang: store.canHang, pacer: node.status.background)
         self.node = node
         self.shared = shared
         self.clock = clock
@@ -84,9 +84,9 @@ final class ArchiveContext: Sendable {
         !node.status.hasCorruptAlarm && node.status.serving == .yes && node.status.isPublished.load(ordering: .relaxed)
     }
 
-    /// A store that ends its own calls needs a limit only against a server that sends a byte now and then.
+    /// A store that ends its own calls gets no limit, because only the store sees whether a transfer moves.
     func makeWorkers() -> StoreWorkers {
-        StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : Self.maxCallTime)
+        StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : nil)
     }
 
     /// Lists the archive.

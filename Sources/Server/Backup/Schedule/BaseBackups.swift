@@ -130,9 +130,9 @@ final class BaseBackups {
     {
         var byteCount: UInt64 = 0
         do {
-            try context.store.write(name.text, for: context.options.recipients) { append in
-                let copy = BackendCopy(of: backend, pacer: context.node.status.background, progress: job.noteProgress)
-                let (size, digest) = try copy.run(.moonraft, passingTo: append)
+            let expected = try backend.sizes().inUseBytes
+            try context.store.write(name.text, for: context.options.recipients, expectedBytes: expected) { append in
+                let (size, digest) = try context.copier.copy(backend, progress: job.noteProgress, to: append)
                 byteCount = size
                 try job.proceed()
                 try append(digest)

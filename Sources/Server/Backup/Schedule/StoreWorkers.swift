@@ -29,11 +29,12 @@ final class StoreWorkers: Sendable {
     /// The maximum number of threads. While that many hang, further work fails at once.
     static let maxThreads = 8
 
-    private let timeout: Duration
+    private let timeout: Duration?
     private let pool = CachedThreadPool(name: "backup-io")
     private let threads = Atomic(0)
 
-    init(timeout: Duration) { self.timeout = timeout }
+    /// - Parameter timeout: the longest time without progress; nil for no limit.
+    init(timeout: Duration?) { self.timeout = timeout }
 
     /// Runs `work` on another thread and waits while it makes progress. One caller at a time.
     func run<Value: Sendable>(_ work: @escaping @Sendable (Job) throws -> Value) throws -> Value {
@@ -46,6 +47,7 @@ final class StoreWorkers: Sendable {
             defer { threads.subtract(1, ordering: .relaxed) }
             return Result { try work(job) }
         }
+        guard let timeout else { return try results.takeOnlyItem().get() }
         var taken: [Result<Value, any Error>] = []
         while true {
             let progressAt = job.progressAt.load(ordering: .relaxed)

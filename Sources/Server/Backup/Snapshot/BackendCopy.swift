@@ -29,19 +29,22 @@ package final class BackendCopy {
 
     private let backend: Backend
     private let steps: BackgroundPacer.Steps
+    private let exemptions: [LongRead.Limit]
     private let release: @Sendable () -> Void
     private let progress: () -> Void
     private let hash = RunningHash(.sha256)
 
     /// - Parameters:
+    ///   - exemptions: the limits that do not apply to this copy.
     ///   - release: called on another thread at a limit. It must make the consumer return.
     ///   - progress: called after each step.
     package init(
-        of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), release: @escaping @Sendable () -> Void = {},
-        progress: @escaping () -> Void = {}
+        of backend: Backend, pacer: BackgroundPacer = BackgroundPacer(), exemptFrom exemptions: [LongRead.Limit] = [],
+        release: @escaping @Sendable () -> Void = {}, progress: @escaping () -> Void = {}
     ) {
         self.backend = backend
         steps = pacer.steps()
+        self.exemptions = exemptions
         self.release = release
         self.progress = progress
     }
@@ -97,7 +100,8 @@ package final class BackendCopy {
             _ = try EtcdExport(reader, output: nil, step: step).run()
         }
         var byteCount: UInt64 = 0
-        return try BackendStream.copy(backend, purpose: Self.purpose) { chunk, offset throws(DiskError) in
+        return try BackendStream.copy(backend, purpose: Self.purpose, exemptFrom: exemptions) {
+            chunk, offset throws(DiskError) in
             if offset == 0 { byteCount = BackendFile.byteCount(ofCopyBeginningWith: chunk) }
             try pass(chunk, remaining: byteCount - min(byteCount, offset + UInt64(chunk.count)), to: consume)
             steps.giveWay()
@@ -110,7 +114,7 @@ package final class BackendCopy {
         let reader = try backend.makeReader()
         try reader.renew()
         defer { reader.reset() }
-        let longRead = try backend.beginLongRead(Self.purpose, release: release)
+        let longRead = try backend.beginLongRead(Self.purpose, exemptFrom: exemptions, release: release)
         return try body(reader) { [self] () throws(DiskError) in
             progress()
             steps.giveWay()

@@ -61,10 +61,11 @@ enum BackendStream {
     ///
     /// - Returns: the length of the copy.
     static func copy(
-        _ backend: Backend, purpose: String, _ consume: (UnsafeRawBufferPointer, UInt64) throws(DiskError) -> Void
+        _ backend: Backend, purpose: String, exemptFrom exemptions: [LongRead.Limit] = [],
+        _ consume: (UnsafeRawBufferPointer, UInt64) throws(DiskError) -> Void
     ) throws(BackendError) -> UInt64 {
         let sockets = try Sockets(for: backend.path)
-        let longRead = try backend.beginLongRead(purpose) { sockets.end() }
+        let longRead = try backend.beginLongRead(purpose, exemptFrom: exemptions) { sockets.end() }
         let completion = pool.submit {
             do throws(BackendError) {
                 try backend.copy(toDescriptor: sockets.writing, compacting: true)

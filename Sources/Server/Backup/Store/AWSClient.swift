@@ -1,29 +1,64 @@
 import CMoonraftCurl
 import Glibc
 import MoonraftBase
-import MoonraftCryptography
 import MoonraftText
-import Synchronization
 
-/// Makes calls of S3 and STS, and repeats those that have failed on the way or in the server. Any thread.
-final class AWSClient: Sendable {
+/// Sends one request. Any thread.
+protocol AWSTransport: Sendable {
+    /// - Throws: if there is no response. A response may have any status.
+    func send(_ request: AWSClient.Request) throws -> AWSClient.Response
+}
+
+/// Makes calls of S3 and of the services for credentials, and repeats those that have failed on the way or in the server.
+struct AWSClient: Sendable {
     struct Request {
+        /// The slowest line behind a proxy that buffers a whole body.
+        private static let minForwardedBytesPerSecond = 64 << 10
+
         var method: String
         var url: String
         /// Names and values, not encoded.
         var query: [String: String] = [:]
         var headers: [String] = []
         var body: [UInt8] = []
-        /// How long the server may send nothing.
-        var silenceSeconds = usualSilenceSeconds
+        /// How long the server may take once it has the body.
+        var responseSeconds = 8
+        /// For a service on this machine or its link.
+        var bypassesProxy = false
         /// Nil for a request without a signature.
         var signature: (scope: String, credentials: AWSCredentials)?
+
+        /// How long no byte may move. The sender cannot see a body move after a proxy has taken it.
+        var maxSilenceSeconds: Int { responseSeconds + body.count / Self.minForwardedBytesPerSecond }
     }
 
     struct Response {
+        /// These can come with a status that looks final, or even with 200.
+        private static let transientCodes: Set<String?> = [
+            "BadDigest", "IDPCommunicationError", "IncompleteBody", "InternalError", "OperationAborted",
+            "RequestTimeout", "ServiceUnavailable", "SlowDown", "Throttling",
+        ]
+
         let status: Int
-        let etag: String
-        let body: [UInt8]
+        var etag = ""
+        var contentRange: ContentRange?
+        var body: [UInt8] = []
+
+        var isSuccess: Bool { (200..<300).contains(status) }
+
+        /// The server's name for its error.
+        var code: String? { elements["Code"]?.first }
+
+        /// Whether the same request may succeed later.
+        var isTransient: Bool {
+            (status >= 500 && status != 501) || status == 408 || status == 429 || Self.transientCodes.contains(code)
+        }
+
+        /// Whether a retention rule protects the object. Servers have no common code for this.
+        var isLocked: Bool {
+            let words = problem.lowercased().filter(\.isLetter)
+            return ["objectlock", "wormprotected", "retentionpolicy"].contains { words.firstRange(of: $0) != nil }
+        }
 
         /// The texts of the XML elements, by their names; empty if the body is not XML.
         var elements: [String: [String]] {
@@ -45,62 +80,28 @@ final class AWSClient: Sendable {
             let words = ["Code", "Message"].compactMap { elements[$0]?.first?.prefix(300) }
             return (["HTTP status \(status)"] + words).joined(separator: ": ")
         }
-    }
 
-    private final class Handle {
-        let pointer: OpaquePointer
-
-        init() throws {
-            guard let pointer = moonraft_curl_create() else { throw ArchiveError("libcurl does not start") }
-            self.pointer = pointer
+        func error(_ context: String) -> ArchiveError {
+            ArchiveError("\(context): \(problem)", kind: isTransient ? .unavailable : .other)
         }
-
-        deinit { moonraft_curl_free(pointer) }
     }
 
-    static let usualSilenceSeconds = 8
-    private static let maxResponseBytes = 16 << 20
-    private static let maxAttempts = 3
+    static let maxAttempts = 3
 
-    private let authoritiesFile: String?
-    /// One for each thread that has made calls at the same time.
-    private let idle = Mutex<[Handover<Handle>]>([])
-
-    init(environment: [String: String]) { authoritiesFile = environment["AWS_CA_BUNDLE"] }
+    let transport: any AWSTransport
+    var firstPause = Duration.milliseconds(200)
 
     /// - Throws: if there is no response. A response may have any status.
     func send(_ request: Request) throws -> Response {
-        var backoff = Backoff(first: .milliseconds(200), max: .seconds(1))
+        var backoff = Backoff(first: firstPause, max: .seconds(1))
         while backoff.failures + 1 < Self.maxAttempts {
-            if let response = try? attempt(request), response.status < 500, response.status != 429 { return response }
+            if let response = try? transport.send(request) {
+                // The content of an object is not a message of the server.
+                if (request.method == "GET" && response.isSuccess) || !response.isTransient { return response }
+            }
             usleep(UInt32(backoff.next().wholeMicroseconds))
         }
-        return try attempt(request)
-    }
-
-    private func attempt(_ request: Request) throws -> Response {
-        let handle = try idle.withLock { $0.popLast() }?.value ?? Handle()
-        defer {
-            let returned = Handover(handle)
-            idle.withLock { $0.append(returned) }
-        }
-        var headers = request.headers
-        if let (scope, credentials) = request.signature {
-            moonraft_curl_sign(handle.pointer, scope, credentials.keyID, credentials.secret)
-            // The server compares the body with this hash, so nothing arrives damaged.
-            headers.append("x-amz-content-sha256: \(Hex.encode(HashFunction.sha256.hash(request.body).bytes))")
-            if let token = credentials.token { headers.append("x-amz-security-token: \(token)") }
-        }
-        for line in headers { moonraft_curl_add_header(handle.pointer, line) }
-        if let authoritiesFile { moonraft_curl_trust(handle.pointer, authoritiesFile) }
-        let url = request.query.isEmpty ? request.url : "\(request.url)?\(Self.encode(request.query))"
-        let response = moonraft_curl_send(
-            handle.pointer, request.method, url, request.body, request.body.count, Self.maxResponseBytes,
-            request.silenceSeconds)
-        guard response.status != 0 else { throw ArchiveError("\(request.url): \(String(cString: response.error))") }
-        return Response(
-            status: response.status, etag: String(cString: response.etag).filter { !$0.isWhitespace },
-            body: [UInt8](UnsafeRawBufferPointer(start: response.body, count: response.count)))
+        return try transport.send(request)
     }
 
     /// The canonical form of a query. libcurl 7 signs the query as it is given.

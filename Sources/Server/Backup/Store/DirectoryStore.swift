@@ -8,6 +8,8 @@ struct DirectoryStore: ObjectStore {
     /// The end of a file's name until the file is complete.
     static let unfinished = ".part"
     private static let readBytes = 1 << 20
+    /// How network file systems report that they cannot reach their server.
+    private static let outageCodes = [EAGAIN, ECONNABORTED, EHOSTDOWN, EHOSTUNREACH, EIO, ENOTCONN, ESTALE, ETIMEDOUT]
 
     let location: String
     let canHang = true
@@ -28,7 +30,11 @@ struct DirectoryStore: ObjectStore {
         }
     }
 
-    func list(_ prefix: String) throws -> [String] { try disk.list(location).filter { $0.hasPrefix(prefix) } }
+    func list(_ prefix: String) throws -> [String] {
+        let names: [String]
+        do { names = try disk.list(location) } catch { throw Self.classified(error) }
+        return names.filter { $0.hasPrefix(prefix) }
+    }
 
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws {
         let path = "\(location)/\(name)"
@@ -36,7 +42,7 @@ struct DirectoryStore: ObjectStore {
         let file = DiskFile(descriptor: moonraft_open(path, O_RDONLY, 0), path: path)
         guard file.descriptor >= 0 else {
             if errno == ENOENT || errno == ESTALE { throw ArchiveError(missing: path) }
-            throw DiskError(.open, path: path, .system(errno))
+            throw Self.classified(DiskError(.open, path: path, .system(errno)))
         }
         defer { try? disk.close(file) }
         var offset: UInt64 = 0
@@ -52,8 +58,14 @@ struct DirectoryStore: ObjectStore {
         } catch {
             // With NFS, an open file does not survive its deletion by another machine.
             if error.reason == .system(ESTALE) { throw ArchiveError(missing: file.path) }
-            throw error
+            throw Self.classified(error)
         }
+    }
+
+    /// Marks the failure of a read that may succeed later.
+    static func classified(_ error: DiskError) -> any Error {
+        guard case .system(let code) = error.reason, outageCodes.contains(code) else { return error }
+        return ArchiveError("\(error)", kind: .unavailable)
     }
 
     func beginUpload(_ name: String) throws -> any Upload { try FileUpload(to: "\(location)/\(name)") }

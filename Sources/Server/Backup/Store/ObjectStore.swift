@@ -50,23 +50,32 @@ package protocol ObjectStore: Sendable {
 
 /// An object on its way. It appears under its name only when it is complete and durable.
 package protocol Upload {
+    /// Announces about how large the object will be, before its first bytes.
+    mutating func expect(bytes: UInt64)
     mutating func append(_ bytes: [UInt8]) throws
     /// - Parameter check: gets the path of the complete object if that is a file, before the object appears.
     mutating func finish(check: (_ path: String) throws -> Void) throws
     mutating func abandon()
 }
 
+extension Upload {
+    package func expect(bytes: UInt64) {}
+}
+
 extension ObjectStore {
     /// Writes an object, encrypted if there are recipients.
     ///
     /// - Parameters:
+    ///   - expectedBytes: as in ``Upload/expect(bytes:)``. It matters only for an object of many GiB.
     ///   - produce: passes the content to its argument.
     ///   - check: as in ``Upload/finish(check:)``.
     func write(
-        _ name: String, for recipients: [AgeRecipient], _ produce: (@escaping ([UInt8]) throws -> Void) throws -> Void,
+        _ name: String, for recipients: [AgeRecipient], expectedBytes: UInt64 = 0,
+        _ produce: (@escaping ([UInt8]) throws -> Void) throws -> Void,
         check: (_ path: String) throws -> Void = { _ in }
     ) throws {
         var upload = try beginUpload(name)
+        upload.expect(bytes: expectedBytes)
         var encryptor = AgeEncryptor(for: recipients)
         do {
             try produce { try upload.append(encryptor?.update($0) ?? $0) }

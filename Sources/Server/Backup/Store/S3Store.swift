@@ -1,15 +1,18 @@
+import MoonraftCryptography
 import MoonraftText
 
 /// An archive in a bucket of Amazon S3 or of a compatible server. It uses only calls that all of them have, and none of the newer
 /// checksums.
 struct S3Store: ObjectStore {
     static let scheme = "s3://"
-    /// An object is read and written in parts of this size, so a failure repeats only one.
-    fileprivate static let partBytes = 8 << 20
     /// Of 1,000 names each.
     private static let maxPages = 10_000
+    /// How servers reject temporary credentials that have ended.
+    private static let expiryCodes: Set<String?> = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken"]
 
     let location: String
+    /// An object is read and written in parts of this size, so a failure repeats only one.
+    var partBytes = 8 << 20
     private let bucketURL: String
     /// Empty, or ends with a slash.
     private let prefix: String
@@ -17,7 +20,8 @@ struct S3Store: ObjectStore {
     private let client: AWSClient
     private let credentials: AWSCredentialSource
 
-    init(_ place: ArchiveLocation, environment: [String: String]) throws(ArchiveError) {
+    /// - Parameter client: nil for one that uses the network.
+    init(_ place: ArchiveLocation, environment: [String: String], client: AWSClient? = nil) throws(ArchiveError) {
         let environment = environment.filter { !$0.value.isEmpty }
         let path = place.text.dropFirst(Self.scheme.count).split(separator: "/").map(String.init)
         guard let bucket = path.first, Percent.encodeComponent(bucket) == bucket else {
@@ -42,8 +46,8 @@ struct S3Store: ObjectStore {
         location = Self.scheme + path.joined(separator: "/")
         prefix = path.dropFirst().map { $0 + "/" }.joined()
         scope = "aws:amz:\(region):s3"
-        client = AWSClient(environment: environment)
-        credentials = AWSCredentialSource(environment: environment, region: region, client: client)
+        self.client = client ?? AWSClient(transport: CurlTransport(authoritiesFile: environment["AWS_CA_BUNDLE"]))
+        credentials = AWSCredentialSource(environment: environment, region: region, client: self.client)
     }
 
     /// libcurl ends a call whose server is silent.
@@ -73,90 +77,98 @@ struct S3Store: ObjectStore {
 
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws {
         var offset = 0
-        while true {
-            let range = "Range: bytes=\(offset)-\(offset + Self.partBytes - 1)"
-            let response = try call("GET", name, headers: [range], allowing: [404, 416])
-            if response.status == 404 { throw ArchiveError(missing: "\(location)/\(name)") }
-            // The last part has ended exactly with the object.
-            if response.status == 416 { return }
+        var objectSize: Int?
+        while offset < objectSize ?? .max {
+            let response = try get(name, offset..<offset + partBytes)
+            // The object is empty, or the last part has ended exactly with it.
+            if response.status == 416, objectSize == nil { return }
+            let received = offset..<offset + response.body.count
+            let isExpected: Bool
+            // The header counts, not the status: rclone sends a range with the status 200.
+            if let range = response.contentRange {
+                isExpected = range.bytes == received
+                objectSize = range.objectSize
+            } else {
+                isExpected = objectSize == nil && (offset == 0 || response.status == 206)
+                if response.status != 206 || received.count < partBytes { objectSize = received.upperBound }
+            }
+            guard response.isSuccess, isExpected else {
+                throw ArchiveError(
+                    "GET of \(location)/\(name): the server has not sent the bytes from \(offset) on",
+                    kind: .unavailable)
+            }
             try consume(response.body)
-            if response.status != 206 || response.body.count < Self.partBytes { return }
-            offset += response.body.count
+            offset = received.upperBound
         }
+    }
+
+    /// Nil if the server does not say.
+    func reportedSize(of name: String) throws -> Int? { try get(name, 0..<1).contentRange?.objectSize }
+
+    /// - Returns: a success, or the status 416 for a range after the end.
+    private func get(_ name: String, _ bytes: Range<Int>) throws -> AWSClient.Response {
+        var request = request("GET", name)
+        request.headers.append("Range: bytes=\(bytes.lowerBound)-\(bytes.upperBound - 1)")
+        let response = try send(request)
+        if response.isSuccess || response.status == 416 { return response }
+        throw failure("GET", name, response)
     }
 
     func beginUpload(_ name: String) -> any Upload { S3Upload(store: self, name: name) }
 
-    func remove(_ name: String) throws { try call("DELETE", name, allowing: [404]) }
+    func remove(_ name: String) throws {
+        do { try call("DELETE", name) } catch let error as ArchiveError where error.isMissingObject {}
+    }
+
+    // MARK: Requests
 
     /// - Parameter name: nil for the bucket itself.
-    @discardableResult
-    fileprivate func call(
-        _ method: String, _ name: String?, _ query: [String: String] = [:], headers: [String] = [], body: [UInt8] = [],
-        allowing statuses: [Int] = [], silenceSeconds: Int = AWSClient.usualSilenceSeconds
-    ) throws -> AWSClient.Response {
+    func request(_ method: String, _ name: String?, _ query: [String: String] = [:], body: [UInt8] = [])
+        -> AWSClient.Request
+    {
         let path = name.map { (prefix + $0).split(separator: "/").map { Percent.encodeComponent(String($0)) } } ?? []
         // Otherwise libcurl would call the body a form.
-        let type = method == "PUT" || method == "POST" ? ["Content-Type: application/octet-stream"] : []
-        let response = try client.send(
-            .init(
-                method: method, url: "\(bucketURL)/\(path.joined(separator: "/"))", query: query,
-                headers: headers + type,
-                body: body, silenceSeconds: silenceSeconds, signature: (scope, try credentials.current())))
-        guard (200..<300).contains(response.status) || statuses.contains(response.status) else {
-            throw ArchiveError("\(method) of \(location)/\(name ?? ""): \(response.problem)")
+        var headers = method == "PUT" || method == "POST" ? ["Content-Type: application/octet-stream"] : []
+        // Object Lock requires a checksum header, and this is the only one that all servers know.
+        if method == "PUT", HashFunction.md5.isAvailable {
+            headers.append("Content-MD5: \(Base64.encode(HashFunction.md5.hash(body).bytes))")
         }
+        let url = "\(bucketURL)/\(path.joined(separator: "/"))"
+        return .init(method: method, url: url, query: query, headers: headers, body: body)
+    }
+
+    /// Signs the request. The response may have any status.
+    func send(_ request: AWSClient.Request) throws -> AWSClient.Response {
+        func send(as signer: AWSCredentials) throws -> AWSClient.Response {
+            var signed = request
+            signed.signature = (scope, signer)
+            return try client.send(signed)
+        }
+        let signer = try credentials.current()
+        let response = try send(as: signer)
+        guard !response.isSuccess, Self.expiryCodes.contains(response.code),
+            let renewed = try credentials.replacement(for: signer)
+        else { return response }
+        return try send(as: renewed)
+    }
+
+    /// - Throws: unless the response is a success.
+    @discardableResult
+    func call(_ method: String, _ name: String?, _ query: [String: String] = [:], body: [UInt8] = []) throws
+        -> AWSClient.Response
+    {
+        let response = try send(request(method, name, query, body: body))
+        guard response.isSuccess else { throw failure(method, name, response) }
         return response
     }
-}
 
-/// One request for a small object, and a multipart upload for a large one.
-private struct S3Upload: Upload {
-    /// A server can take minutes to join the parts.
-    private static let completionSeconds = 600
-
-    let store: S3Store
-    let name: String
-    private var pending: [UInt8] = []
-    private var id: String?
-    private var etags: [String] = []
-
-    init(store: S3Store, name: String) {
-        self.store = store
-        self.name = name
-    }
-
-    mutating func append(_ bytes: [UInt8]) throws {
-        pending += bytes
-        // An object may have 10,000 parts, so later ones are larger.
-        if pending.count >= S3Store.partBytes * (1 + etags.count / 2_000) { try sendPart() }
-    }
-
-    private mutating func sendPart() throws {
-        if id == nil { id = try store.call("POST", name, ["uploads": ""]).elements["UploadId"]?.first }
-        guard let id else { throw ArchiveError("\(store.location) has not begun the upload of \(name)") }
-        let part = ["partNumber": "\(etags.count + 1)", "uploadId": id]
-        etags.append(try store.call("PUT", name, part, body: pending).etag)
-        pending.removeAll(keepingCapacity: true)
-    }
-
-    mutating func finish(check: (String) throws -> Void) throws {
-        guard let id else {
-            try store.call("PUT", name, body: pending)
-            return
-        }
-        if !pending.isEmpty { try sendPart() }
-        let parts = etags.enumerated().map { "<Part><PartNumber>\($0 + 1)</PartNumber><ETag>\($1)</ETag></Part>" }
-        let list = "<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"
-        let response = try store.call(
-            "POST", name, ["uploadId": id], body: Array(list.utf8), silenceSeconds: Self.completionSeconds)
-        // S3 sends the status before it knows the result.
-        guard response.elements["CompleteMultipartUploadResult"] != nil else {
-            throw ArchiveError("the upload of \(store.location)/\(name) has failed: \(response.problem)")
-        }
-    }
-
-    func abandon() {
-        if let id { _ = try? store.call("DELETE", name, ["uploadId": id]) }
+    private func failure(_ method: String, _ name: String?, _ response: AWSClient.Response) -> ArchiveError {
+        var error = response.error("\(method) of \(location)/\(name ?? "")")
+        if method == "DELETE", response.isLocked { error.kind = .locked }
+        guard let name, response.status == 404 else { return error }
+        if response.code == "NoSuchKey" || response.body.isEmpty { return ArchiveError(missing: "\(location)/\(name)") }
+        // This is the page of a proxy that has lost its route to the server. It says nothing about the object.
+        if response.code == nil { error.kind = .unavailable }
+        return error
     }
 }

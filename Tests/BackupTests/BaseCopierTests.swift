@@ -1,0 +1,58 @@
+import MoonraftBase
+import MoonraftCryptography
+import MoonraftDisk
+import MoonraftNode
+import MoonraftStorage
+import Testing
+
+@testable import MoonraftBackup
+
+@Suite struct BaseCopierTests {
+    private let directory: ScratchDirectory
+    private let backend: Backend
+
+    init() throws {
+        directory = try ScratchDirectory(in: ScratchDirectory.usualParent)
+        var configuration = BackendConfiguration(mapBytes: 64 << 20)
+        configuration.maxGrowthUnderSnapshot = 1 << 20
+        backend = try Backend(path: directory.path + "/db", configuration: configuration)
+    }
+
+    /// Makes the file larger, and leaves its content as it is.
+    private func grow() throws {
+        try [UInt8](repeating: 1, count: 2 << 20).withUnsafeBytes { value in
+            let key = UnsafeRawBufferPointer(rebasing: value[..<1])
+            try backend.update { transaction throws(BackendError) in try transaction.put(.meta, key: key, value: value)
+            }
+            try backend.update { transaction throws(BackendError) in _ = try transaction.delete(.meta, key: key) }
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aPartThatTakesAnHourEndsTheCopyOnlyIfTheStoreCanHang(canHang: Bool) {
+        let copier = BaseCopier(storeCanHang: canHang, pacer: BackgroundPacer())
+        let result = try? copier.copy(backend, progress: {}) { _ in
+            _ = backend.enforceReadLimits(now: .distantPast)
+            _ = backend.enforceReadLimits(now: .distantPast + .seconds(3_600))
+        }
+        #expect((result == nil) == canHang)
+    }
+
+    @Test func aLineThatIsTooSlowForTheWritesGetsTheNextCopyFromTheDisk() throws {
+        let copier = BaseCopier(storeCanHang: false, pacer: BackgroundPacer())
+        let files = try PosixDisk().list(directory.path)
+        var received: [UInt8] = []
+        func copyDuringWrites() throws -> [UInt8] {
+            received = []
+            return try copier.copy(backend, progress: {}) { bytes in
+                received += bytes
+                for _ in 0..<3 { try grow() }
+                _ = backend.enforceReadLimits(now: .distantPast)
+            }.digest
+        }
+        #expect(throws: ArchiveError.self) { try copyDuringWrites() }
+        let digest = try copyDuringWrites()
+        #expect(digest == HashFunction.sha256.hash(received).bytes)
+        #expect(try PosixDisk().list(directory.path) == files)
+    }
+}
