@@ -61,8 +61,49 @@ struct ArchiveTests {
         options.retentionSeconds = 250
         let names = [100, 200, 300, 400, 500].map(base)
         let plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
-        #expect(plan.expired(after: base(500)) == [base(100)])
-        #expect(plan.dispensable(at: 500) == names.dropLast())
+        #expect(plan.expired(before: base(500), at: 500) == [base(100)])
+        #expect(plan.dispensable(at: 500) == [base(100)])
+        #expect([449, 450, 550].map { plan.expired(before: base(500), at: $0).count } == [0, 1, 2])
+    }
+
+    @Test func aClockThatIsOrWasBehindExpiresNothing() {
+        var options = BackupOptions()
+        options.keep = 1
+        options.retentionSeconds = 250
+        func expired(times: [Int64]) -> [BackupName] {
+            var names = [1, 2, 3].map(base)
+            for index in names.indices { names[index].time = times[index] }
+            let plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
+            return plan.expired(before: names[2], at: times[2])
+        }
+        #expect(expired(times: [900, 1_000, 5]).isEmpty && expired(times: [900, 5, 1_100]).isEmpty)
+        #expect(expired(times: [99_999, 800, 1_100]).count == 1, "a backup from the future does not stay for good")
+    }
+
+    @Test func aGapIsADefectUnlessItsChangesWereNotDue() {
+        func defects(_ timeline: Timeline) -> [String] { timeline.defects(changeInterval: .seconds(1)) }
+        #expect(
+            defects(timeline(bases: [5, 15], 2...10, 14...20)) == ["history 1 lacks the changes between r10 and r15"])
+        #expect(defects(timeline(bases: [], 2...10)) == ["history 1 has no base backup"])
+        #expect(defects(timeline(bases: [5, 15])).count == 1)
+        #expect(timeline(bases: [5, 15]).defects(changeInterval: .zero).isEmpty)
+        for (delay, count) in [(Int64(3), 0), (4, 1)] {
+            var ahead = base(15)
+            ahead.time += delay
+            #expect(defects(Timeline(id: 1, bases: [base(5), ahead], changes: [changes(2...10)])).count == count)
+        }
+    }
+
+    @Test func aSlowListDoesNotUndoWhatLaterOnesHaveShown() {
+        var listing = ArchiveListing()
+        let (slow, fast) = (listing.beginScan(), listing.beginScan())
+        listing.add([changes(11...20)])
+        listing.finish(fast, with: timeline(bases: [5], 2...10))
+        listing.finish(slow, with: timeline(bases: []))
+        #expect(listing.window?.lastIndex == 20)
+        let next = listing.beginScan()
+        listing.finish(next, with: timeline(bases: [5], 2...10))
+        #expect(listing.window?.lastIndex == 10)
     }
 
     @Test func aRunningClusterDoesNotFollowTheTimelineThatItsCopyHasBegun() {

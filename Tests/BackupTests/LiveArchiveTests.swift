@@ -100,7 +100,8 @@ struct LiveArchiveTests {
     }
 
     @Test(arguments: [0, 1]) func relistingsAreBounded(excess: Int) throws {
-        let end = member.store.changes[0].time + Int64(ArchiveReader.maxRelistings + excess)
+        let first = try #require(member.store.changes.first { $0.revision == 2 })
+        let end = first.time + Int64(ArchiveReader.maxRelistings + excess)
         let store = try replacingEachReadObject { text in
             guard var name = ChangesName(text), name.time < end else { return nil }
             name.time += 1

@@ -58,14 +58,17 @@ import Testing
             let thread = self.thread(node, into: "backups", shared: shared)
             thread.start()
             defer { thread.stop() }
-            // It tells the others what is in the directory before the backup, and again after it.
-            try waitFor { reported.all.count == 2 || thread.statistics.failures > 0 }
+            try waitFor {
+                observed.logEvents.all.count { $0.topic.kind == .backup } == 2 || thread.statistics.failures > 0
+            }
 
             let files = try directory.list("backups")
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [made.text]))
             #expect((made.revision, made.timelineID, made.writer) == (5, own, own) && made.index != nil)
-            #expect(reported.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
+            // It tells the others what is in the directory before the backup, and again after it.
+            let announced = [1000, made.time].map { "\($0) \(String(own, radix: 16))" }
+            #expect(Set(reported.all.compactMap(\.first)) == Set(announced) && reported.all.last?.first == announced[1])
 
             let path = directory.path + "/backups/" + made.text
             let file = try BackupFile(path)

@@ -474,6 +474,22 @@ tests:
               runbook_url: docs/operating/runbook.md#backups-are-missing
               summary: "The newest restorable point is 10m 0s old."
 
+  - name: A member may not read its backups
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_backup_read_denied{job="moonraft",instance="a:2379"}', values: '0x5 1x5'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: MoonraftBackupsUnproven
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: MoonraftBackupsUnproven
+        exp_alerts:
+          - exp_labels: {job: "moonraft", instance: "a:2379", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#backups-are-missing
+              summary: "a:2379 cannot read its backups back."
+
   - name: A member fails to make backups
     interval: 1m
     input_series:

@@ -117,7 +117,7 @@ extension Setting {
         .integer(
             "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
             """
-            Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is written, \
+            Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is checked, \
             or if the volume is full. Backups of other data, such as those from before a restore, always stay.
             """),
         .duration(

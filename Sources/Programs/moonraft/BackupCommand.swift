@@ -108,7 +108,8 @@ struct BackupListCommand: ParsableCommand {
     @OptionGroup var archive: ArchiveOptions
 
     func run() throws {
-        let timelines = try archive.open().reader.timelines()
+        let (reader, _, settings) = try archive.open()
+        let timelines = try reader.timelines()
         var rows = [["HISTORY", "FROM", "REVISION", "TO", "REVISION", "BASES"]]
         for timeline in timelines {
             rows += timeline.windows.map { window in
@@ -121,10 +122,10 @@ struct BackupListCommand: ParsableCommand {
             let cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
             print(SettingText.trimmed(cells.joined(separator: "  ")))
         }
-        for timeline in timelines where timeline.endsWithoutBase {
-            warn(
-                "warning: history \(timeline.id.hexadecimal) has changes up to r\(timeline.newest.revision) that "
-                    + "follow a gap. They cannot be restored until a member has made a new base backup")
+        for timeline in timelines {
+            for defect in timeline.defects(changeInterval: settings.backup.changeInterval) {
+                warn("warning: \(defect)")
+            }
         }
     }
 }
@@ -142,10 +143,12 @@ struct BackupVerifyCommand: ParsableCommand {
 
     func run() throws {
         let point = try reading.point()
-        let (reader, location, _) = try archive.open(reading)
+        let (reader, location, settings) = try archive.open(reading)
         if all {
             guard point == .newest else { throw ConfigurationError(message: "--all and --to exclude each other") }
-            return try reader.verifyAll { print("\($0.text): ok up to \($1)") }
+            return try reader.verifyAll(changeInterval: settings.backup.changeInterval) {
+                print("\($0.text): ok up to \($1)")
+            }
         }
         var result = ""
         try reader.restore(to: point) { result = "\(counted($0.keyCount, "key")) at \($0.description)" }

@@ -48,6 +48,8 @@ struct ScheduledBackups: Sendable {
             guard statistics.restorableTime > 0 else { return }
             $0.ageSeconds = max(0, secondsSince1970() - statistics.restorableTime)
             $0.late = $0.ageSeconds > maxAge
+            $0.windowStartAgeSeconds = max(0, secondsSince1970() - statistics.windowStartTime)
+            if statistics.provenTime > 0 { $0.proofAgeSeconds = max(0, secondsSince1970() - statistics.provenTime) }
         }
     }
 
@@ -66,6 +68,16 @@ struct ScheduledBackups: Sendable {
         out.single(
             "moonraft_backup_restorable_timestamp_seconds", .gauge,
             "Every write before this time can be restored from the archive; 0 if none can.", Double(now.restorableTime))
+        out.single(
+            "moonraft_backup_window_start_timestamp_seconds", .gauge,
+            "The archive has no gap from this time to its newest restorable point; 0 if there is none.",
+            Double(now.windowStartTime))
+        out.single(
+            "moonraft_backup_proven_timestamp_seconds", .gauge,
+            "When a member last read a base backup back and found it intact; 0 if none has.", Double(now.provenTime))
+        out.single(
+            "moonraft_backup_read_denied", .gauge, "1 if the archive does not let this member read its backups back.",
+            now.isReadDenied ? 1 : 0)
         out.single(
             "moonraft_backup_max_age_seconds", .gauge,
             "The age of the newest restorable point beyond which the archive is late.", Double(maxAge))
@@ -87,6 +99,6 @@ struct ScheduledBackups: Sendable {
             Double(now.successes))
         out.single(
             "moonraft_backup_failures_total", .counter,
-            "Base backups and uploads of changes that failed on this member.", Double(now.failures))
+            "Uploads, checks and deletions in the archive that failed on this member.", Double(now.failures))
     }
 }

@@ -46,6 +46,10 @@ struct ClusterOverview: Sendable {
     struct Backups: Sendable, Equatable {
         /// Of the newest restorable point; nil if there is none.
         var ageSeconds: Double?
+        /// Of the oldest point from which the archive has no gap.
+        var windowStartAgeSeconds: Double?
+        /// Since a base backup was last read back.
+        var proofAgeSeconds: Double?
         var isLate: Bool
         /// The members whose last attempt has failed.
         var failing: [String]
@@ -113,10 +117,15 @@ struct ClusterOverview: Sendable {
 
     private mutating func addBackups(_ pages: [MetricsPage]) {
         guard let maxAge = pages.compactMap({ $0.sum("moonraft_backup_max_age_seconds") }).max() else { return }
-        let newest = pages.compactMap { $0.sum("moonraft_backup_restorable_timestamp_seconds") }.max() ?? 0
-        let age = newest > 0 ? max(0, (Date().timeIntervalSince1970 - newest).rounded(.down)) : nil
+        func leastAge(_ timestamp: String) -> Double? {
+            let newest = pages.compactMap { $0.sum(timestamp) }.max() ?? 0
+            return newest > 0 ? max(0, (Date().timeIntervalSince1970 - newest).rounded(.down)) : nil
+        }
+        let age = leastAge("moonraft_backup_restorable_timestamp_seconds")
         backups = Backups(
-            ageSeconds: age, isLate: age.map { $0 > maxAge } ?? true,
+            ageSeconds: age, windowStartAgeSeconds: leastAge("moonraft_backup_window_start_timestamp_seconds"),
+            proofAgeSeconds: leastAge("moonraft_backup_proven_timestamp_seconds"),
+            isLate: age.map { $0 > maxAge } ?? true,
             failing: members.filter(\.areBackupsFailing).map(\.name))
     }
 

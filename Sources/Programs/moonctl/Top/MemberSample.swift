@@ -13,6 +13,7 @@ struct MemberSample: Sendable {
         "etcd_server_request_duration_seconds_bucket", "etcd_server_request_duration_seconds_count",
         "etcd_server_request_duration_seconds_sum", "grpc_server_handled_total", "grpc_server_msg_received_total",
         "moonraft_backup_failing", "moonraft_backup_max_age_seconds", "moonraft_backup_restorable_timestamp_seconds",
+        "moonraft_backup_proven_timestamp_seconds", "moonraft_backup_window_start_timestamp_seconds",
         "moonraft_client_connections", "moonraft_follower_lag_entries", "moonraft_follower_lag_seconds",
         "moonraft_plugin_denies_total", "moonraft_plugin_duration_seconds_count",
         "moonraft_plugin_duration_seconds_sum",

@@ -85,11 +85,15 @@ struct TopReport: Report {
     }
 
     private static func line(_ backups: ClusterOverview.Backups, _ palette: Palette) -> String {
-        let age = backups.ageSeconds.map { "the newest restorable point is \(ProgressMeter.text(.seconds($0))) old" }
-        let failing =
-            backups.failing.isEmpty ? "" : "; they fail on \(backups.failing.joined(separator: ", ")), see its log"
-        let line = "Backups: \(age ?? "nothing can be restored")\(failing)"
-        return backups.isLate || !failing.isEmpty ? palette.paint(line, .red) : line
+        func text(_ seconds: Double) -> String { ProgressMeter.text(.seconds(seconds)) }
+        var line = "Backups: "
+        line += backups.ageSeconds.map { "the newest restorable point is \(text($0)) old" } ?? "nothing can be restored"
+        if let start = backups.windowStartAgeSeconds {
+            line += ", the oldest \(text(start)); "
+            line += backups.proofAgeSeconds.map { "proven \(text($0)) ago" } ?? "not proven"
+        }
+        if !backups.failing.isEmpty { line += "; they fail on \(backups.failing.joined(separator: ", ")), see its log" }
+        return backups.isLate || !backups.failing.isEmpty ? palette.paint(line, .red) : line
     }
 
     private struct Cell {
@@ -173,6 +177,8 @@ struct TopReport: Report {
         if let backups = overview.backups {
             var fields = JSONObject()
             fields.set("age_seconds", backups.ageSeconds.map { .decimal($0) } ?? .null)
+            fields.set("window_start_age_seconds", backups.windowStartAgeSeconds.map { .decimal($0) } ?? .null)
+            fields.set("proof_age_seconds", backups.proofAgeSeconds.map { .decimal($0) } ?? .null)
             fields.ifTrue("late", backups.isLate)
             fields.set("failing", .array(backups.failing.map { .string($0) }))
             object.set("backups", .object(fields))

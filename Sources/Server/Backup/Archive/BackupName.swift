@@ -49,6 +49,9 @@ package struct BackupName: Hashable, Sendable {
         if text != file { return nil }
     }
 
+    /// The object with the SHA-256 of an encrypted backup. Nil for a plain one, which ends with its own.
+    var checksumObject: String? { recipients == nil ? nil : "sha256-\(text).txt" }
+
     package var text: String {
         """
         \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(timelineID.hexadecimal)-\

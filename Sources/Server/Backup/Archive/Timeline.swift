@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 
 /// The objects of one timeline in an archive, and what can be restored from them. It knows only their names.
@@ -15,9 +16,14 @@ package struct Timeline: Sendable {
     package struct Window: Equatable, Sendable {
         package var bases: [BackupName]
         package var end: Point
+        /// The entry that leads to the end. Nil for a backup of release 0.5, which no changes continue.
+        var lastIndex: LogIndex?
 
         package var start: Point { Point(time: bases[0].time, revision: bases[0].revision) }
     }
+
+    /// The usual time for an upload of changes, rounded up.
+    private static let uploadSeconds: Int64 = 2
 
     package let id: UInt32
     /// Oldest first.
@@ -62,23 +68,23 @@ package struct Timeline: Sendable {
         return runs
     }
 
+    /// The points that can be restored. Every report and every decision about them derives from this.
+    ///
     /// Oldest first. There is a gap between any two.
     package var windows: [Window] {
         let runs = runs
         var windows: [Window] = []
-        var reach: LogIndex?
         for base in bases {
             var end = Point(time: base.time, revision: base.revision)
             let run = base.index.flatMap { index in
                 runs.first { $0.first <= index + 1 && index < $0.last.indexes.upperBound }
             }
             if let last = run?.last { end = Point(time: max(end.time, last.time), revision: last.revision) }
-            if let index = base.index, let reach, index <= reach, let last = windows.popLast() {
-                windows.append(Window(bases: last.bases + [base], end: end))
-            } else {
-                windows.append(Window(bases: [base], end: end))
+            var window = Window(bases: [base], end: end, lastIndex: run?.last.indexes.upperBound ?? base.index)
+            if let index = base.index, let reach = windows.last?.lastIndex, index <= reach {
+                window.bases = windows.removeLast().bases + [base]
             }
-            reach = run?.last.indexes.upperBound ?? base.index
+            windows.append(window)
         }
         return windows
     }
@@ -91,14 +97,40 @@ package struct Timeline: Sendable {
     }
 
     /// Whether the newest changes follow a gap, and no base backup follows that gap.
-    package var endsWithoutBase: Bool {
-        runs.last.map { run in !bases.contains { $0.index.map { $0 + 1 >= run.first } == true } } == true
-    }
+    package var endsWithoutBase: Bool { (runs.last?.last.indexes.upperBound ?? 0) > restorableIndex }
 
     /// The last entry that the newest base backup and its changes lead to; 0 without one.
-    var restorableIndex: LogIndex {
-        guard let index = bases.last?.index else { return 0 }
-        return max(index, runs.last { $0.first <= index + 1 }?.last.indexes.upperBound ?? 0)
+    var restorableIndex: LogIndex { windows.last?.lastIndex ?? 0 }
+
+    /// What cannot be restored although it should be, with one sentence for each defect.
+    ///
+    /// - Parameter changeInterval: that of the cluster. With zero, nothing is expected between the base backups.
+    package func defects(changeInterval: Duration) -> [String] {
+        let subject = "history \(id.hexadecimal)"
+        var windows = windows
+        guard let last = windows.last else { return ["\(subject) has no base backup"] }
+        if awaitsChanges(before: last, changeInterval: changeInterval) { windows.removeLast() }
+        var defects: [String] = []
+        for (before, after) in zip(windows, windows.dropFirst()) {
+            guard changeInterval > .zero, before.lastIndex != nil, before.end.revision < after.start.revision else {
+                continue
+            }
+            let advice = changes.isEmpty ? " (if the cluster archives none, add --backup.change-interval 0)" : ""
+            defects.append(
+                "\(subject) lacks the changes between r\(before.end.revision) and r\(after.start.revision)\(advice)")
+        }
+        if endsWithoutBase {
+            defects.append("\(subject) has changes up to r\(newest.revision) that follow a gap and have no base backup")
+        }
+        return defects
+    }
+
+    /// A base backup does not wait for the changes, so the newest one can have writes whose upload was not yet due.
+    private func awaitsChanges(before last: Window, changeInterval: Duration) -> Bool {
+        let base = last.bases[0]
+        guard last.bases.count == 1, let index = base.index, let run = runs.last, run.last.indexes.upperBound < index
+        else { return false }
+        return (base.revisionTime ?? base.time) >= base.time - changeInterval.wholeSeconds - Self.uploadSeconds
     }
 
     /// The object that leads furthest from the state at an index.
@@ -108,7 +140,7 @@ package struct Timeline: Sendable {
 
     /// The objects that no restore needs: those before the oldest base backup, and those that another object contains.
     var obsoleteChanges: [ChangesName] {
-        var reach = bases.compactMap(\.index).min() ?? 0
+        var reach = windows.lazy.compactMap { $0.bases[0].index }.first ?? 0
         return changes.filter { name in
             defer { reach = max(reach, name.indexes.upperBound) }
             return name.indexes.upperBound <= reach

@@ -331,12 +331,20 @@ package struct ArchiveReader {
     /// Restores every base backup and applies all changes. Where changes lead from one backup to the next, it compares the two.
     ///
     /// - Parameter report: called for each backup, with the last state that follows from it.
-    package func verifyAll(_ report: (BackupName, _ reached: String) -> Void) throws {
+    /// - Parameter changeInterval: as in ``Timeline/defects(changeInterval:)``.
+    /// - Throws: also if all objects are intact, but some are missing.
+    package func verifyAll(changeInterval: Duration = .seconds(1), _ report: (BackupName, _ reached: String) -> Void)
+        throws
+    {
         let all = try timelines()
         if all.allSatisfy(\.bases.isEmpty) { throw ArchiveError("there is no base backup in \(store.location)") }
-        for listed in all {
-            try restartingAfterExpiry(listed) { try verify($0, report) }
+        let defects = try all.flatMap { first in
+            try restartingAfterExpiry(first) { listed in
+                try verify(listed, report)
+                return listed.defects(changeInterval: changeInterval)
+            }
         }
+        guard defects.isEmpty else { throw ArchiveError("\(store.location): \(defects.joined(separator: "; "))") }
     }
 
     private func verify(_ listed: Timeline, _ report: (BackupName, _ reached: String) -> Void) throws {

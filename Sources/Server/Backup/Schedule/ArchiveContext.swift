@@ -9,6 +9,12 @@ package struct BackupStatistics: Sendable {
     package var lastTime: Int64 = 0
     /// Every write before this second can be restored, from the archive of this or of another member; 0 if none can.
     package var restorableTime: Int64 = 0
+    /// Every point from this second to `restorableTime` can be restored; 0 if none can.
+    package var windowStartTime: Int64 = 0
+    /// When this or another member last read a base backup back and found it intact; 0 if that is not known.
+    package var provenTime: Int64 = 0
+    /// Whether the store has denied this member to read a base backup back, and no member has read one since.
+    package var isReadDenied = false
     /// The size of the last base backup that this process made, before its encryption.
     package var lastBytes: UInt64 = 0
     package var lastDuration: Duration = .zero
@@ -18,9 +24,10 @@ package struct BackupStatistics: Sendable {
     package var changeBytes: UInt64 = 0
     var areBasesFailing = false
     var areChangesFailing = false
+    var areChangesUnlisted = false
 
     /// Whether this member's last attempt has failed.
-    package var isFailing: Bool { areBasesFailing || areChangesFailing }
+    package var isFailing: Bool { areBasesFailing || areChangesFailing || areChangesUnlisted }
 }
 
 /// What the thread of base backups and the thread of changes share.
@@ -33,12 +40,24 @@ final class ArchiveContext: Sendable {
         var run: ArchiveEnd?
         /// The last archived entry that any member has announced. It stays when that member stops.
         var announcedIndex: LogIndex = 0
-        /// The index of the newest base backup in the timeline that the last scan has chosen.
-        var base: (timelineID: UInt32, index: LogIndex)?
+        var listing = ArchiveListing()
+        var period = RestorablePeriod()
+        /// Whether this member is the first in rank, or has made the newest base backup.
+        var makesBases = false
+        /// Base backups that are still listed, but count as missing.
+        var damaged: Set<String> = []
         /// The archive has lost objects up to this entry, which this member had written.
         var lostThrough: LogIndex = 0
         /// Whether the changes have found no room.
         var needsCapacity = false
+
+        /// The index of the newest base backup in the timeline that the last scan has chosen.
+        var base: (timelineID: UInt32, index: LogIndex)? {
+            listing.window?.bases.last.flatMap { base in base.index.map { (base.timelineID, $0) } }
+        }
+
+        /// Whether this member keeps its list fresh, and tells the others what can be restored.
+        var isWriter: Bool { makesBases || run != nil }
 
         /// Whether the archive continues in another timeline than this one.
         func hasReplaced(_ timelineID: UInt32) -> Bool {
@@ -89,32 +108,93 @@ final class ArchiveContext: Sendable {
         StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : nil)
     }
 
-    /// Lists the archive.
-    ///
-    /// - Parameter listsChanges: false is enough for a member that archives no changes. A bucket charges for each page of a list.
-    func scan(on workers: StoreWorkers, listsChanges: Bool = true) throws -> BackupPlan {
-        let written = progress.withLock { $0.needsBase || !listsChanges ? nil : $0.run }
-        let names = try workers.run { [store] job in
-            try store.create()
-            let bases = try store.list(BackupName.prefix)
-            job.noteProgress()
-            return try bases + (listsChanges ? store.list(ChangesName.prefix) : [])
+    /// Lists the archive, and compares it with what this member has written.
+    func scan(on workers: StoreWorkers) throws -> BackupPlan {
+        let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
+        func lacksWritten(_ timeline: Timeline) -> Bool {
+            written.map { $0.timelineID == timeline.id && timeline.restorableIndex < $0.index } == true
         }
+        var names = try list(on: workers)
+        var plan = makePlan(names)
+        var timeline = plan.timeline
+        if lacksWritten(timeline) || timeline.windows.count > 1 || timeline.endsWithoutBase {
+            // A list during a merge can miss both the small objects and their replacement. The next one has the latter.
+            names.formUnion(try list(on: workers))
+            plan = makePlan(names)
+            timeline = plan.timeline
+        }
+        let lostThrough = lacksWritten(timeline) ? written?.index : nil
+        progress.withLock { progress in
+            progress.listing.finish(scan, with: timeline)
+            if let lostThrough { progress.lostThrough = lostThrough }
+        }
+        if lostThrough != nil {
+            statistics.withLock { $0.failures += 1 }
+            node.report(.note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
+        }
+        return plan
+    }
+
+    private func list(on workers: StoreWorkers) throws -> Set<String> {
+        try workers.run { [store] job in
+            try store.create()
+            // In the order of a reader: see `Timeline.all`.
+            let changes = try store.list(ChangesName.prefix)
+            job.noteProgress()
+            return try Set(changes + store.list(BackupName.prefix))
+        }
+    }
+
+    private func makePlan(_ names: Set<String>) -> BackupPlan {
         let view = view()
         return progress.withLock { progress in
+            progress.damaged.formIntersection(names)
             let plan = BackupPlan(
-                names, cluster: node.clusterID, view: view, known: progress.timelineIDs,
-                options: options)
-            let timeline = plan.timeline
+                names.subtracting(progress.damaged).sorted(), cluster: node.clusterID, view: view,
+                known: progress.timelineIDs, options: options)
             progress.timelineIDs = plan.timelineIDs
-            progress.base = timeline.bases.last?.index.map { (timeline.id, $0) }
-            if let written, written.timelineID == timeline.id, timeline.restorableIndex < written.index {
-                progress.lostThrough = written.index
-                statistics.withLock { $0.restorableTime = min($0.restorableTime, $0.lastTime) }
-                node.report(
-                    .note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
-            }
             return plan
+        }
+    }
+
+    /// Tells the other members and the metrics what can be restored.
+    func publishStatus() {
+        let view = view()
+        let windows = shared.windows
+        let peers = (options.everyMember ? [] : view.reachable.sorted()).map {
+            WriterReport(window: windows[$0], changes: view.archived[$0])
+        }
+        let status = node.status
+        progress.withLock { progress in
+            let (now, wallTime) = (clock.now(), clock.wallTime())
+            // A member that does not follow a leader does not know what it lacks.
+            let committed =
+                status.hasLeader && status.serving == .yes
+                ? max(status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed)) : nil
+            var listed = WindowAnnouncement(progress.listing.window, at: wallTime.wholeSeconds)
+            listed.provenTime = adoptNewestProof(of: peers, at: wallTime.wholeSeconds)
+            let isRestorable = !progress.needsBase
+            let own = WriterReport(
+                window: progress.isWriter ? listed : nil,
+                changes: progress.run.map { ChangesAnnouncement(index: $0.index, isRestorable: isRestorable) })
+            shared.report(archived: own)
+            let period = progress.period.update(
+                writers: [own] + peers, listed: listed, committed: committed, now: now, wallTime: wallTime)
+            statistics.withLock {
+                $0.windowStartTime = period?.lowerBound ?? 0
+                $0.restorableTime = period?.upperBound ?? 0
+            }
+        }
+    }
+
+    /// Returns its time.
+    private func adoptNewestProof(of peers: [WriterReport], at now: Int64) -> Int64 {
+        statistics.withLock { statistics in
+            let times = peers.compactMap { $0.window?.provenTime } + [statistics.provenTime]
+            let newest = times.filter { $0 <= now + BackupPlan.clockTolerance }.max() ?? 0
+            if newest > statistics.provenTime { statistics.isReadDenied = false }
+            statistics.provenTime = newest
+            return newest
         }
     }
 
@@ -133,16 +213,6 @@ final class ArchiveContext: Sendable {
             let left = try plan.timelines.filter { $0.isLeft(by: try calls.appliedLog(from: ArchiveEnd(of: $0).index)) }
             if left.isEmpty { return plan }
             progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
-        }
-    }
-
-    func remove(_ names: [String], on workers: StoreWorkers) throws {
-        if names.isEmpty { return }
-        try workers.run { [store] job in
-            for name in names {
-                try job.proceed()
-                try store.remove(name)
-            }
         }
     }
 

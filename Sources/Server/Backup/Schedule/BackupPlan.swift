@@ -19,6 +19,9 @@ package struct BackupOptions: Equatable, Sendable {
 
     package init() {}
 
+    /// How long each point stays restorable.
+    var keptSeconds: Int64 { retentionSeconds > 0 ? retentionSeconds : Int64(keep - 1) * intervalSeconds }
+
     /// See ``BackupName/recipients``.
     var recipientsHash: UInt32? {
         let keys = Set(recipients).map(\.bytes).sorted { $0.lexicographicallyPrecedes($1) }.flatMap(\.self)
@@ -94,6 +97,15 @@ package struct BackupPlan: Sendable {
     /// All timelines that have not ended, and whose objects this member may therefore delete.
     var timelines: [Timeline] { current.sorted().map { Timeline(id: $0, bases: names, changes: changes) } }
 
+    func lists(_ name: BackupName) -> Bool { names.contains(name) || foreignBackups.contains(name) }
+
+    /// Whether this member is the first in rank, or has made the cluster's newest backup in place of that one.
+    func makesBases(at now: Int64) -> Bool {
+        if place == 0 { return true }
+        guard let newest = newest(at: now), newest.writer == view.writer else { return false }
+        return view.reported.allSatisfy { $0.time <= newest.time }
+    }
+
     // MARK: When
 
     /// The newest backup in the directory. A time in the future comes from a clock that was wrong, and would stop the
@@ -141,20 +153,25 @@ package struct BackupPlan: Sendable {
         return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
     }
 
-    /// The surplus backups that no second within the retention needs, because the next backup is old enough too.
-    func expired(after made: BackupName) -> [BackupName] {
-        let usual = Int64(options.keep - 1) * options.intervalSeconds
-        let limit = made.time - (options.retentionSeconds > 0 ? options.retentionSeconds : usual)
-        let successors = older(than: made).dropFirst() + [made]
-        let expired = zip(surplus(after: made), successors).filter { $1.time <= limit || $1.time > made.time }.map(\.0)
-        // One member with a wrong clock must not end the whole retention at once.
-        return Array(expired.prefix(options.retentionSeconds > 0 ? Self.maxExpiredAtOnce : .max))
+    /// The surplus backups that no second within the retention needs, oldest first.
+    ///
+    /// - Parameter newest: the backup that takes their place.
+    func expired(before newest: BackupName, at now: Int64) -> [BackupName] {
+        Array(unneeded(forLast: options.keptSeconds, before: newest, at: now).prefix(surplus(after: newest).count))
     }
 
-    /// The backups that may make room on a full volume, oldest first: all but the newest.
+    /// The backups that may make room on a full volume, oldest first. `keep` gives way to new backups, but `retention` does not.
     func dispensable(at now: Int64) -> [BackupName] {
         guard let newest = newest(at: now) else { return [] }
-        return older(than: newest)
+        if options.retentionSeconds == 0 { return older(than: newest) }
+        return unneeded(forLast: options.retentionSeconds, before: newest, at: now)
+    }
+
+    /// A backup is needed until the next one is old enough too. A time in the future says nothing about an age.
+    private func unneeded(forLast seconds: Int64, before newest: BackupName, at now: Int64) -> [BackupName] {
+        let all = older(than: newest) + [newest]
+        let old = all.prefix { $0.time <= now - seconds || $0.time > now }
+        return Array(all.prefix(old.lastIndex { $0.time <= now } ?? 0))
     }
 
     /// The changes that no restore needs without these backups.
@@ -167,6 +184,15 @@ package struct BackupPlan: Sendable {
         }
     }
 
+    /// The obsolete changes that may be deleted after these backups. Unless one was deleted, recent changes before the oldest
+    /// backup stay, because the list may have left theirs out.
+    func expiredChanges(without removed: [BackupName], at now: Int64) -> [ChangesName] {
+        let oldest = names.compactMap(\.index).min() ?? 0
+        return obsoleteChanges(without: removed).filter {
+            !removed.isEmpty || $0.indexes.upperBound > oldest || $0.time <= now - options.keptSeconds
+        }
+    }
+
     private func older(than made: BackupName) -> [BackupName] {
         func age(_ name: BackupName) -> (Int64, Int, Int64) {
             (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
@@ -175,8 +201,7 @@ package struct BackupPlan: Sendable {
     }
 
     /// How far the clocks of members that share a directory may differ, in seconds.
-    private static let clockTolerance: Int64 = 60
-    private static let maxExpiredAtOnce = 2
+    static let clockTolerance: Int64 = 60
     private static let leastPatience: Int64 = 10
     private static let maxPatience: Int64 = 600
 }

@@ -3,21 +3,24 @@ import MoonraftBase
 import MoonraftNode
 import MoonraftStorage
 
-/// Makes the base backups of this member, and deletes what has expired. Confined to the thread `backup`.
+/// Makes the base backups of this member, and has them proven and expired. Confined to the thread `backup`.
 final class BaseBackups {
-    /// How often it checks whether a backup is due and this member must make it, in seconds.
-    private static let checkSeconds: Int64 = 10
     /// After a backup, one that only the changes ask for waits this multiple of its duration.
     private static let restFactor = 4
 
     private let context: ArchiveContext
     private let workers: StoreWorkers
+    private let proofs: BaseProofs
+    private let retention: Retention
+    private var scans = ScanSchedule()
     private var place: Int?
     /// When this member got its rank, in seconds since 1970.
     private var since: Int64 = 0
     /// Backups of other data that have been logged.
     private var mentioned = 0
     private var backoff: Backoff
+    /// A store that loses or damages what it accepts must not get one copy of the database after another.
+    private var repairs: Backoff
     private var retryAt = Instant.distantPast
     private var restedAt = Instant.distantPast
 
@@ -28,51 +31,102 @@ final class BaseBackups {
     init(_ context: ArchiveContext) {
         self.context = context
         workers = context.makeWorkers()
+        proofs = BaseProofs(context, on: workers)
+        retention = Retention(context, on: workers, proofs: proofs)
         backoff = Backoff(first: .seconds(5), max: .seconds(min(context.options.intervalSeconds, 300)))
+        repairs = Backoff(first: .seconds(10), max: .seconds(context.options.intervalSeconds))
     }
 
     /// Makes a backup if it is due. Returns the time of the next step.
     func step() -> Instant {
-        if clock.now() < retryAt { return retryAt }
+        if claimScan() {
+            if clock.now() < retryAt {
+                // The failure has been reported. The status must follow the archive all the same.
+                _ = try? survey()
+            } else {
+                attempt()
+            }
+        }
+        context.publishStatus()
+        return min(scans.workAt, clock.now() + min(ScanSchedule.busyPause, .seconds(options.intervalSeconds)))
+    }
+
+    private func claimScan() -> Bool {
+        let view = context.view()
+        let progress = context.progress.withLock { $0 }
+        let situation = ScanSchedule.Situation(
+            place: view.place, mayWrite: context.mayWrite, needsBase: progress.needsBase,
+            needsCapacity: progress.needsCapacity, reported: Set(view.reported))
+        return scans.claim(
+            situation, uploaded: progress.run?.index, isWriter: progress.isWriter, isMetered: context.store.isMetered,
+            now: clock.now())
+    }
+
+    private func attempt() {
         do {
-            let pause = try work()
+            scans.workAt = try work()
             backoff.reset()
             context.statistics.withLock { $0.areBasesFailing = false }
-            return clock.now() + .seconds(pause)
         } catch {
             context.statistics.withLock { $0.areBasesFailing = true }
             context.reportFailure(error)
-            retryAt = clock.now() + backoff.next()
-            return retryAt
+            retryAt = max(retryAt, clock.now() + backoff.next())
+            scans.workAt = retryAt
         }
     }
 
-    /// Returns the seconds until the next scan.
-    private func work() throws -> Int64 {
+    /// Lists the archive, and reports its newest base backup.
+    private func survey() throws -> BackupPlan {
+        let plan = try context.scan(on: workers)
         let now = clock.wallTime().wholeSeconds
-        let plan = try context.scan(on: workers, listsChanges: context.progress.withLock { $0.run != nil })
         if exchange(&place, with: plan.place) != plan.place { since = now }
         let newest = plan.newest(at: now)
-        let times = [newest?.time] + (options.everyMember ? [] : context.view().reported.map(\.time))
-        context.statistics.withLock {
-            $0.lastTime = newest?.time ?? 0
-            $0.restorableTime = max($0.restorableTime, times.compactMap(\.self).max() ?? 0)
-        }
+        context.progress.withLock { $0.makesBases = plan.makesBases(at: now) }
+        context.statistics.withLock { $0.lastTime = newest?.time ?? 0 }
         context.shared.report(newest.map { BackupAnnouncement(time: $0.time, timelineID: $0.timelineID) })
-        guard let left = plan.secondsLeft(at: now, since: since), context.mayWrite else {
-            return min(options.intervalSeconds, Self.checkSeconds)
-        }
+        context.publishStatus()
+        return plan
+    }
+
+    /// Returns when there is more work.
+    private func work() throws -> Instant {
+        let plan = try survey()
+        let now = clock.wallTime().wholeSeconds
+        guard let left = plan.secondsLeft(at: now, since: since), context.mayWrite else { return .distantFuture }
+        let dueAt = clock.now() + .seconds(left)
         let (needsBase, needsCapacity) = context.progress.withLock {
             ($0.needsBase, exchange(&$0.needsCapacity, with: false))
         }
         var isAsked = needsBase
-        if needsCapacity, !needsBase, let checked = try context.scanForWriting(on: workers) {
-            // If only one backup is left, a newer one frees the changes since then.
-            isAsked = try !makeRoom(for: 2 * databaseBytes, checked)
+        if left > 0, !needsBase, plan.makesBases(at: now) {
+            try proveNewest(of: plan, at: now)
+            isAsked = proofs.needsNewBackup
         }
-        if left > 0, !isAsked { return min(left, Self.checkSeconds) }
-        if left == 0 || clock.now() >= restedAt { try make(at: now) }
-        return 1
+        if needsCapacity, !isAsked, let checked = try context.scanForWriting(on: workers) {
+            // A newer backup frees the changes since the last one, unless the retention needs them.
+            isAsked = try !retention.makeRoom(for: 2 * databaseBytes, checked) && options.retentionSeconds == 0
+        }
+        if left > 0, !isAsked { return dueAt }
+        if left > 0, clock.now() < restedAt { return min(dueAt, restedAt) }
+        let isRepair =
+            proofs.needsNewBackup || context.progress.withLock { ($0.base?.index ?? 0) < $0.lostThrough }
+        try make(at: clock.wallTime().wholeSeconds)
+        if isRepair { restedAt = max(restedAt, clock.now() + repairs.next()) } else { repairs.reset() }
+        return clock.now() + .seconds(1)
+    }
+
+    /// Makes up for a proof that a restart or an outage has prevented.
+    private func proveNewest(of plan: BackupPlan, at now: Int64) throws {
+        guard let newest = plan.newest(at: now), proofs.isUntried(newest) else { return }
+        do {
+            guard try proofs.prove(newest) else { return }
+        } catch {
+            // A damaged backup must leave the status at once.
+            _ = try? survey()
+            throw error
+        }
+        if plan.expired(before: newest, at: now).isEmpty { return }
+        if let checked = try context.scanForWriting(on: workers) { retention.expireIfDue(checked) }
     }
 
     private var databaseBytes: UInt64 { node.status.backendBytesInUse.load(ordering: .relaxed) }
@@ -82,44 +136,68 @@ final class BaseBackups {
     private func make(at time: Int64) throws {
         let begun = clock.now()
         guard let plan = try context.scanForWriting(on: workers) else { return }
-        let calls = ReplicaCalls(node: node)
-        let backend = try calls.committedBackend()
-        guard context.mayWrite, let meta = try backend.committedMeta() else { return }
-        var name = plan.name(cluster: node.clusterID, at: time, revision: meta.currentRevision)
-        name.index = meta.appliedIndex
-        name.revisionTime = try calls.appliedLog(from: meta.appliedIndex).times.seconds(of: name.revision)?.lowerBound
-        let size = try backend.sizes().inUseBytes
-        _ = try makeRoom(for: size, plan)
-        let bytes = try workers.run { [context, name] job in
-            try context.store.checkSpace(for: size)
-            return try Self.save(backend, as: name, context, job)
+        do {
+            guard let (name, bytes) = try upload(at: time, plan) else { return }
+            finish(name, bytes: bytes, begunAt: begun, try check(name))
+        } catch {
+            // The store may be rejecting uploads because it is full of expired backups.
+            if context.mayWrite { retention.expireIfDue(plan) }
+            throw error
         }
-        // The buffers of the copy are not needed before the next backup.
-        moonraft_return_free_memory()
+    }
+
+    private func finish(_ name: BackupName, bytes: UInt64, begunAt begun: Instant, _ plan: BackupPlan) {
         let took = clock.now() - begun
         restedAt = clock.now() + took * Self.restFactor
         context.statistics.withLock {
-            $0.lastTime = time
-            $0.restorableTime = max($0.restorableTime, time)
             $0.lastBytes = bytes
             $0.lastDuration = took
             $0.successes += 1
         }
-        // Older backups may be deleted only now that a verified one is in place.
-        context.progress.withLock { _ = $0.timelineIDs.insert(name.timelineID) }
-        let after = try context.scan(on: workers)
-        let expired = after.expired(after: name)
+        let removed = retention.expire(before: name, plan)
         let location = context.store.location
         node.report(
             .backupSaved(
                 file: "\(location)/\(name.text)", revision: name.revision, bytes: bytes, took: took,
-                removed: expired.count))
+                removed: removed))
         let others = plan.foreignBackups
         if others.count > mentioned, let best = others.max(by: { $0.revision < $1.revision }) {
             node.report(.backupsOfOtherData(directory: location, count: others.count, newest: best.text))
         }
         mentioned = others.count
-        try remove(expired, after)
+    }
+
+    /// Nil if this member must not write.
+    private func upload(at time: Int64, _ plan: BackupPlan) throws -> (name: BackupName, bytes: UInt64)? {
+        let calls = ReplicaCalls(node: node)
+        let backend = try calls.committedBackend()
+        guard context.mayWrite, let meta = try backend.committedMeta() else { return nil }
+        var name = plan.name(cluster: node.clusterID, at: time, revision: meta.currentRevision)
+        name.index = meta.appliedIndex
+        name.revisionTime = try calls.appliedLog(from: meta.appliedIndex).times.seconds(of: name.revision)?.lowerBound
+        let size = try backend.sizes().inUseBytes
+        _ = try retention.makeRoom(for: size, plan)
+        let bytes = try workers.run { [context, name] job in
+            try context.store.checkSpace(for: size)
+            return try Self.save(backend, as: name, context, job)
+        }
+        context.progress.withLock { _ = $0.timelineIDs.insert(name.timelineID) }
+        return (name, bytes)
+    }
+
+    /// Throws unless a reader finds the new backup. Returns a plan that has it.
+    private func check(_ name: BackupName) throws -> BackupPlan {
+        // The buffers of the copy are not needed before the next backup.
+        defer { moonraft_return_free_memory() }
+        do {
+            _ = try proofs.prove(name, isNew: true)
+            let plan = try survey()
+            guard plan.lists(name) else { throw ArchiveError(unlisted: name.text, in: context.store) }
+            return plan
+        } catch {
+            retryAt = clock.now() + repairs.next()
+            throw error
+        }
     }
 
     /// Writes a copy with the SHA-256 that a restore expects, and returns its length. Runs on a worker.
@@ -131,7 +209,8 @@ final class BaseBackups {
         var byteCount: UInt64 = 0
         do {
             let expected = try backend.sizes().inUseBytes
-            try context.store.write(name.text, for: context.options.recipients, expectedBytes: expected) { append in
+            let checksum = try context.store.write(name.text, for: context.options.recipients, expectedBytes: expected)
+            { append in
                 let (size, digest) = try context.copier.copy(backend, progress: job.noteProgress, to: append)
                 byteCount = size
                 try job.proceed()
@@ -147,38 +226,12 @@ final class BaseBackups {
                 }
                 try job.proceed()
             }
+            try context.store.writeChecksum(checksum, of: name)
         } catch {
             // The copy may have failed, or failed its check, because the database is damaged.
             if error is SnapshotError || (error as? BackendError)?.isDamage == true { context.node.scrubNow() }
             throw error
         }
         return byteCount
-    }
-
-    // MARK: Deleting
-
-    /// Deletes the oldest backups while the volume has no room for so many bytes. The newest one always stays.
-    ///
-    /// - Returns: whether it has deleted any, or there was room anyway.
-    private func makeRoom(for bytes: UInt64, _ plan: BackupPlan) throws -> Bool {
-        func hasCapacity() throws -> Bool {
-            try workers.run { [store = context.store] _ in (try? store.checkSpace(for: bytes)) != nil }
-        }
-        var removed: [BackupName] = []
-        for oldest in plan.dispensable(at: clock.wallTime().wholeSeconds) {
-            if try hasCapacity() { break }
-            removed.append(oldest)
-            try remove(removed, plan)
-            node.report(
-                .note(
-                    .warning,
-                    "the volume of \(context.store.location) is full, so the backup \(oldest.text) was deleted early"))
-        }
-        return try !removed.isEmpty || hasCapacity()
-    }
-
-    /// The base backups go first, so an interruption leaves no gap after one.
-    private func remove(_ bases: [BackupName], _ plan: BackupPlan) throws {
-        try context.remove(bases.map(\.text) + plan.obsoleteChanges(without: bases).map(\.text), on: workers)
     }
 }

@@ -23,7 +23,7 @@ final class ChangeShipper {
     private let workers: StoreWorkers
     private let calls: ReplicaCalls
     private var turn = ShippingTurn()
-    private var restorable = LagMeter()
+    private var confirmation: UploadConfirmation
     private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
     private var due = Instant.distantPast
     /// Nil while it is another member's turn, and until this member has read the archive.
@@ -51,6 +51,7 @@ final class ChangeShipper {
         self.wakeBases = wakeBases
         workers = context.makeWorkers()
         calls = ReplicaCalls(node: context.node)
+        confirmation = UploadConfirmation(context)
     }
 
     /// Archives what is new, if that is due and this member's turn. Returns the time of the next step.
@@ -62,6 +63,7 @@ final class ChangeShipper {
         } else if now >= due, context.mayWrite {
             attempt(begunAt: now)
         }
+        confirmation.confirmIfDue(on: workers)
         publish()
         return due > now ? min(due, clock.now() + Self.maxPause) : clock.now() + Self.maxPause
     }
@@ -113,29 +115,18 @@ final class ChangeShipper {
         if end != nil { context.warnIfFails("the small objects of the archive were not merged", merge) }
         end = nil
         small = []
+        confirmation.reset()
         context.statistics.withLock { $0.areChangesFailing = false }
     }
 
     /// Tells the log, the other members and the metrics how far the archive is.
     private func publish() {
-        let needsBase = context.progress.withLock { $0.needsBase }
-        let own = end.map { ChangesAnnouncement(index: $0.index, isRestorable: !needsBase) }
-        context.shared.report(archived: own)
-        let all =
-            [own].compactMap(\.self) + (context.options.everyMember ? [] : context.view().archived.values.map(\.self))
-        if let index = own?.index ?? all.map(\.index).max() {
+        let others = context.options.everyMember ? [] : context.view().archived.values.map(\.index)
+        if let index = end?.index ?? others.max() {
             node.noteArchived(index)
             context.progress.withLock { $0.announcedIndex = index }
         }
-        // A member that does not follow a leader does not know what it lacks.
-        guard node.status.hasLeader, node.status.serving == .yes,
-            let index = all.filter(\.isRestorable).map(\.index).max()
-        else { return }
-        let now = clock.now()
-        restorable.note(index, applied: max(applied, node.status.commitIndex.load(ordering: .relaxed)), now: now)
-        guard let time = restorable.caughtUpAt else { return }
-        let second = (clock.wallTime() - (now - time)).wholeSeconds
-        context.statistics.withLock { $0.restorableTime = max($0.restorableTime, second) }
+        context.publishStatus()
     }
 
     // MARK: Writing
@@ -205,11 +196,14 @@ final class ChangeShipper {
     }
 
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
-    private func write(_ parts: [[UInt8]], as name: ChangesName) throws {
+    ///
+    /// - Returns: the SHA-256 of the object.
+    @discardableResult
+    private func write(_ parts: [[UInt8]], as name: ChangesName) throws -> [UInt8] {
         let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
-        try workers.run { [context] job in
+        let digest = try workers.run { [context] job in
             try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
-            try context.store.write(name.text, for: context.options.recipients) { append in
+            return try context.store.write(name.text, for: context.options.recipients) { append in
                 for part in parts {
                     for start in stride(from: 0, to: part.count, by: Self.chunkBytes) {
                         try job.proceed()
@@ -218,6 +212,8 @@ final class ChangeShipper {
                 }
             }
         }
+        confirmation.expect(name)
+        return digest
     }
 
     /// Replaces the small objects by one. If that fails, they stay as they are until they expire.
@@ -228,12 +224,30 @@ final class ChangeShipper {
         // After a rollback, the object would cover the old timeline's own entries, and a restore would prefer it.
         if context.progress.withLock({ $0.hasReplaced(first.timelineID) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
-        try write(objects.map(\.frames), as: merged)
+        let digest = try write(objects.map(\.frames), as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
-        OwnedThread(name: "backup-io") { [context] in
+        OwnedThread(name: "backup-io") { [context, merged] in
             context.warnIfFails("merged objects stay in the archive until they expire") {
-                for name in names { try context.store.remove(name.text) }
+                try Self.remove(names, replacedBy: merged, digest: digest, in: context.store)
             }
         }.detach()
+    }
+
+    private static func remove(
+        _ names: [ChangesName], replacedBy merged: ChangesName, digest: [UInt8], in store: any ObjectStore
+    ) throws {
+        if try store.readBack(merged, expecting: digest) == .damaged {
+            // A restore would prefer it to the small objects.
+            try store.remove(merged.text)
+            throw ArchiveError("\(store.location)/\(merged.text) differed from what was written")
+        }
+        guard try store.list(merged.text).contains(merged.text) else {
+            throw ArchiveError(unlisted: merged.text, in: store)
+        }
+        do {
+            for name in names { try store.remove(name.text) }
+        } catch let error as ArchiveError where error.kind == .locked {
+            // The younger ones are locked too. Retention deletes them all later.
+        }
     }
 }

@@ -12,6 +12,7 @@ struct DirectoryStore: ObjectStore {
     private static let outageCodes = [EAGAIN, ECONNABORTED, EHOSTDOWN, EHOSTUNREACH, EIO, ENOTCONN, ESTALE, ETIMEDOUT]
 
     let location: String
+    let isMetered = false
     let canHang = true
     private let disk = PosixDisk()
 
@@ -66,6 +67,13 @@ struct DirectoryStore: ObjectStore {
     static func classified(_ error: DiskError) -> any Error {
         guard case .system(let code) = error.reason, outageCodes.contains(code) else { return error }
         return ArchiveError("\(error)", kind: .unavailable)
+    }
+
+    func size(of name: String) -> UInt64 {
+        var info = stat()
+        // Another link would keep the blocks.
+        guard lstat("\(location)/\(name)", &info) == 0, info.st_nlink == 1 else { return 0 }
+        return UInt64(clamping: info.st_blocks) * 512
     }
 
     func beginUpload(_ name: String) throws -> any Upload { try FileUpload(to: "\(location)/\(name)") }

@@ -32,6 +32,8 @@ package struct ArchiveError: Error, Equatable, Sendable, CustomStringConvertible
 package protocol ObjectStore: Sendable {
     /// For messages.
     var location: String { get }
+    /// Whether requests may cost money.
+    var isMetered: Bool { get }
     /// Whether a call can block for good.
     var canHang: Bool { get }
 
@@ -41,6 +43,8 @@ package protocol ObjectStore: Sendable {
     func list(_ prefix: String) throws -> [String]
     /// Passes an object on in pieces.
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws
+    /// The room that deleting an object would free. It matters only in a store that can lack room.
+    func size(of name: String) throws -> UInt64
     func beginUpload(_ name: String) throws -> any Upload
     /// Succeeds also if the object does not exist.
     func remove(_ name: String) throws
@@ -63,24 +67,40 @@ extension Upload {
 }
 
 extension ObjectStore {
+    package var isMetered: Bool { true }
+
+    package func size(of name: String) throws -> UInt64 {
+        var size: UInt64 = 0
+        try read(name) { size += UInt64($0.count) }
+        return size
+    }
+
     /// Writes an object, encrypted if there are recipients.
     ///
     /// - Parameters:
     ///   - expectedBytes: as in ``Upload/expect(bytes:)``. It matters only for an object of many GiB.
     ///   - produce: passes the content to its argument.
     ///   - check: as in ``Upload/finish(check:)``.
+    /// - Returns: the SHA-256 of the stored bytes.
+    @discardableResult
     func write(
         _ name: String, for recipients: [AgeRecipient], expectedBytes: UInt64 = 0,
         _ produce: (@escaping ([UInt8]) throws -> Void) throws -> Void,
         check: (_ path: String) throws -> Void = { _ in }
-    ) throws {
+    ) throws -> [UInt8] {
         var upload = try beginUpload(name)
         upload.expect(bytes: expectedBytes)
         var encryptor = AgeEncryptor(for: recipients)
+        let hash = RunningHash(.sha256)
+        func send(_ bytes: [UInt8]) throws {
+            hash.update(bytes)
+            try upload.append(bytes)
+        }
         do {
-            try produce { try upload.append(encryptor?.update($0) ?? $0) }
-            if let last = encryptor.take()?.finish() { try upload.append(last) }
+            try produce { try send(encryptor?.update($0) ?? $0) }
+            if let last = encryptor.take()?.finish() { try send(last) }
             try upload.finish(check: check)
+            return hash.digest.bytes
         } catch {
             upload.abandon()
             throw error

@@ -93,10 +93,18 @@ function showFigures(states) {
   if (sum("milliseconds")) showCalls(states);
 }
 
+function describeBackups(backups) {
+  const [age, start, proof] = ["age_seconds", "window_start_age_seconds", "proof_age_seconds"]
+    .map((field) => Math.min(...backups.map((each) => Number(each[field] ?? Infinity))));
+  if (age === Infinity) return "no backup yet";
+  const newest = `backed up ${seconds(age)} ago`;
+  if (start === Infinity) return newest;
+  return `${newest}, restorable from ${seconds(start)} ago, ${proof === Infinity ? "not proven" : `proven ${seconds(proof)} ago`}`;
+}
+
 function showDatabase(now, backups) {
   const [used, quota] = [Number(now.db_size_in_use ?? 0), Number(now.db_size_quota ?? 0)];
-  const age = Math.min(...backups.map((each) => Number(each.age_seconds ?? Infinity)));
-  const backup = backups.length === 0 ? "" : age === Infinity ? ", no backup yet" : `, backed up ${seconds(age)} ago`;
+  const backup = backups.length === 0 ? "" : `, ${describeBackups(backups)}`;
   figures.database.set(size(used), `${quota ? `quota ${size(quota)}` : "no quota"}, file ${size(now.db_size)}${backup}`);
   meter.hidden = quota === 0;
   if (quota) meter.value = used / quota;

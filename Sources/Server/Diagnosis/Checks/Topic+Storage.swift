@@ -322,6 +322,18 @@ extension Topic {
                             "increase(moonraft_backup_failures_total[30m]) > 2",
                             summary: "{{ $labels.instance }} cannot make backups.")
                     ]),
+                Check(
+                    name: "backups-unproven", severity: .warning,
+                    advice: "Give the members permission to read the archive. Until then, verify it yourself.",
+                    detector: .member { member in
+                        guard member["moonraft_backup_read_denied"] == 1 else { return [] }
+                        return ["The backups cannot be read back, so they are not proven, and none is deleted."]
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftBackupsUnproven", .warning, "moonraft_backup_read_denied == 1",
+                            summary: "{{ $labels.instance }} cannot read its backups back.")
+                    ]),
                 // One member makes the backups of a cluster, so the newest one counts.
                 Check(
                     name: "backups-old", severity: .critical,

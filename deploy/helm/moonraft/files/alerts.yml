@@ -257,6 +257,13 @@ groups:
           summary: "{{ $labels.instance }} cannot make backups."
           runbook_url: docs/operating/runbook.md#backups-are-missing
 
+      - alert: MoonraftBackupsUnproven
+        expr: moonraft_backup_read_denied == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read its backups back."
+          runbook_url: docs/operating/runbook.md#backups-are-missing
+
       - alert: MoonraftBackupsMissing
         expr: >
           time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
