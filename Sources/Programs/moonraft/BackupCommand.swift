@@ -223,6 +223,7 @@ struct BackupKeysCommand: ParsableCommand {
         commandName: "keys", abstract: "Write the keys of a point for moonctl.", shouldDisplay: false)
 
     @Option(help: "The prefix, in Base64.") var prefix = ""
+    @Option(help: "Only keys that match this pattern. Can be repeated.") var match: [String] = []
     @OptionGroup var reading: ReadingOptions
     @OptionGroup var archive: ArchiveOptions
 
@@ -231,7 +232,7 @@ struct BackupKeysCommand: ParsableCommand {
             throw ConfigurationError(message: "--prefix is not Base64")
         }
         try archive.open(reading).reader.restore(to: try reading.point(), onlyKeys: true) { state in
-            try state.keys(withPrefix: prefix) { bytes in
+            try state.keys(withPrefix: prefix, matching: KeyPatterns(match)) { bytes in
                 var rest = bytes[...]
                 while !rest.isEmpty {
                     let count = rest.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }

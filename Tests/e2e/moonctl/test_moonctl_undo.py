@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 
 import pytest
 
-from archives import age_key, await_revision
+from archives import age_key, archived_keys, await_revision
 from harness import eventually, prefix_end, put_op
 from production import Production
 from shop import ctl
@@ -83,13 +83,18 @@ def test_a_change_since_the_preview_stays_and_an_interrupted_undo_continues(memb
     assert values(root, b"/b/") == dict.fromkeys(keys, b"old") | {keys[70]: b"somebody's"}
 
 
-def test_a_key_keeps_a_lease_that_lives_and_returns_without_one_that_is_gone_only_on_request(member, root):
+def test_keys_with_a_lease_are_undone_only_on_request(member, root):
     living, gone = root.grant(600).ID, root.grant(600).ID
     root.put(b"/c/living", lease=living)
     good = root.put(b"/c/gone", lease=gone).header.revision
     root.delete(b"/c/living")
     root.revoke(gone)
-    assert "! /c/gone stays as it is, because its lease is gone" in undo(member, "/c/", "--to", good, "--yes").stdout
+    root.put(b"/c/held", lease=living)
+    assert undo(member, "/c/", "--to", good, "--yes").stdout.splitlines()[:3] == [
+        "! /c/gone stays as it is, because its lease is gone", "! /c/held stays as it is, because its lease is alive",
+        "! /c/living stays as it is, because its lease is alive"]
+    assert list(values(root, b"/c/")) == [b"/c/held"]
+    assert "- /c/held, although its lease is alive" in undo(member, "/c/", "--to", good, "--yes", "--live-leases").stdout
     assert {pair.key: pair.lease for pair in root.prefix(b"/c/").kvs} == {b"/c/living": living}
     undo(member, "/c/", "--to", good, "--yes", "--without-leases")
     assert root.get(b"/c/gone").lease == 0
@@ -126,6 +131,7 @@ def test_objects_of_kubernetes_return_after_their_owners_each_in_a_revision_of_i
 
 def test_what_is_compacted_comes_from_the_archive_or_from_a_backup(production, member, root, tmp_path):
     archive, key, file = production.directory / "archive", production.directory / "key", tmp_path / "backup.db"
+    root.put(b"/beside")
     good = root.put(b"/d/key", b"good").header.revision
     root.put(b"/d/key", b"saved")
     ctl(member, "snapshot", "save", str(file))
@@ -139,3 +145,5 @@ def test_what_is_compacted_comes_from_the_archive_or_from_a_backup(production, m
         result = undo(member, "/d/", "--yes", *source)
         assert result.returncode == 0, result.stderr
         assert values(root, b"/d/") == {b"/d/key": expected}
+    # The keys that do not match never reach the memory of moonctl.
+    assert archived_keys(good, str(file), "--match=/*/key") == {b"/d/key": b"good"}

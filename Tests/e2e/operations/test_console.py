@@ -9,7 +9,6 @@ import socket
 import time
 from pathlib import Path
 
-import grpc
 import pytest
 
 import clusters
@@ -335,17 +334,8 @@ def test_defragmentation_and_alarms(server, console):
 # -- Several members
 
 
-def adds_learner(member, url):
-    """The cluster rejects until its members have been connected for a while."""
-    try:
-        with Client(member.address) as client:
-            return client.call("Cluster.MemberAdd", peerURLs=[url], isLearner=True)
-    except grpc.RpcError as error:
-        assert "unhealthy cluster" in error.details()
-
-
 def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
-    """The console of the leader shows who is gone, hands leadership over, and leads through a replacement."""
+    """The console of the leader shows who is gone, hands leadership over, and composes the command for a replacement."""
     with Cluster(tmp_path, 3, clusters.FLAGS + ["--clients.console"], token="console") as cluster:
         cluster.start()
         leader, (target, lost) = clusters.leader_and_followers(cluster)
@@ -362,12 +352,6 @@ def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
         page.type(form + " [name=name]", "new")
         page.type("[name=url]", "http://127.0.0.1:1")
         page.wait_text("moonctl member replace %x new --peer-urls=http://127.0.0.1:1 --yes" % lost_id, form)
-        # Somebody else does the step while the question is open. Confirming it must not begin the next step.
-        page.click(form + " form .row button")
-        eventually(lambda: adds_learner(leader, "http://127.0.0.1:1"), 20)
-        page.click("#confirm-yes")
-        page.wait_text("Nothing was done, because the members have changed.", form)
-        page.wait_text("Done: Add the new member as a learner.", form)
 
         form = "section[aria-labelledby=operation-move-the-leader]"
         # The lost member is not offered.

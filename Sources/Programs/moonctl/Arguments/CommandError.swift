@@ -24,18 +24,22 @@ struct CommandError: Error, Sendable {
     var hint: String?
     /// The library's code for a call that has failed.
     var cause: MoonraftError.Code?
+    /// gRPC's code for such a call.
+    var status: StatusCode?
 
-    init(_ code: ExitStatus, _ message: String?, hint: String? = nil, cause: MoonraftError.Code? = nil) {
+    init(_ code: ExitStatus, _ message: String?, hint: String? = nil, cause: MoonraftError.Code? = nil, status: StatusCode? = nil) {
         self.code = code
         self.message = message
         self.hint = hint
         self.cause = cause
+        self.status = status
     }
 
     init(_ error: CallError, of method: Method) {
         self.init(
             .error, error.clientText, hint: error.kind == .interrupted && method.effect == .write ? Self.inDoubt : nil)
         cause = error.publicCode(isWrite: method.effect == .write)
+        status = error.code
         if error.origin == .tls { hint = "The flags for TLS are --cacert, --cert and --key." }
     }
 

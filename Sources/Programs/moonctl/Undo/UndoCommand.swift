@@ -14,7 +14,8 @@ struct UndoCommand: ClientCommand {
         commandName: "undo", abstract: "Makes the keys with a prefix what they were at a time or a revision.",
         discussion: """
             It shows the difference, asks, and then writes new revisions, so watchers simply follow. A key that somebody \
-            changes after the preview stays as it is. An undo of many keys takes several transactions, so it is not atomic.
+            changes after the preview stays as it is, and so does a key with a lease. An undo of many keys takes several \
+            transactions, so it is not atomic.
 
             EXAMPLES:
               # Before the wrong delete
@@ -46,6 +47,8 @@ struct UndoCommand: ClientCommand {
     @Flag(help: "Accept an archive with another cluster id, such as that from before a restore.") var otherCluster =
         false
     @Flag(help: "Also restore the keys whose lease is gone. They become permanent.") var withoutLeases = false
+    @Flag(help: "Also undo the keys whose lease is alive. A lock can then get two holders.") var liveLeases = false
+    @Option(help: ArgumentHelp("Write at most so many keys in a second.", valueName: "keys")) var rate: Int?
     @Option(
         help: ArgumentHelp("Continue the undo whose preview had this revision.", valueName: "revision"),
         transform: GoNumber.integer)
@@ -61,35 +64,43 @@ struct UndoCommand: ClientCommand {
         guard from != nil || (identity.isEmpty && history == nil) else {
             throw .badArguments("--identity and --history need --from")
         }
+        guard rate ?? 1 > 0, previewedAt ?? 1 > 0 else {
+            throw .badArguments("--rate and --previewed-at must be at least 1")
+        }
         let session = try Session(self, printing: nil)
         let then = try await oldKeys(at: point, session)
-        let now = try await keys(at: previewedAt ?? 0, session, ifCompacted: "Run the command without --previewed-at.")
+        let now = try await keys(at: 0, session, ifCompacted: "Run the command again.")
         guard [0, now.header.clusterID].contains(then.header.clusterID) || otherCluster else {
             throw CommandError(
                 .error,
                 "the archive is that of cluster \(then.header.clusterID.hexadecimal), but this is cluster \(now.header.clusterID.hexadecimal)",
                 hint: "If that is intended, add --other-cluster.")
         }
-        var plan = UndoPlan(now: now.kvs, then: then.kvs)
-        plan.lose(try await expired(plan.leases, session), makesPermanent: withoutLeases)
-        preview(plan, from: now.header.revision, to: then.header.revision, session)
+        let previewRevision = previewedAt ?? now.header.revision
+        var plan = UndoPlan(now: try await previewedKeys(session) ?? now.kvs, then: then.kvs)
+        let rules = UndoPlan.LeaseRules(includesLive: liveLeases, makesPermanent: withoutLeases)
+        plan.applyLeaseRules(rules, ended: try await expired(plan.leases, session))
+        plan.omitChanges(after: previewRevision)
+        preview(plan, from: previewRevision, to: then.header.revision, session)
         if plan.steps.isEmpty { return }
         if then.kvs.isEmpty {
             session.warn("Warning: none of these keys existed at that point, so the undo deletes all of them")
         }
 
-        let again = "--to r\(then.header.revision) --previewed-at \(now.header.revision)"
+        let again = "--to r\(then.header.revision) --previewed-at \(previewRevision)"
         if dryRun { return session.warn("To write exactly this, replace --to and --dry-run by: \(again)") }
         // Kubernetes expects each object to have a revision of its own.
         let isKubernetes = plan.steps.contains { $0.key.starts(with: "/registry/".utf8) }
-        var writer = UndoWriter(session, batchKeys: isKubernetes ? 1 : UndoWriter.usualBatchKeys)
-        if plan.steps.count > writer.batchKeys {
+        var writer = UndoWriter(session, batchKeys: isKubernetes ? 1 : UndoWriter.usualBatchKeys, keysPerSecond: rate)
+        let remaining = writer.remaining(of: plan.steps, present: now.kvs)
+        if writer.doneCount > 0 { session.warn("Done already: \(counted(writer.doneCount, "key"))") }
+        if remaining.count > writer.batchKeys {
             session.warn("This takes several transactions. It is not atomic, so clients can see a part of it")
         }
         try confirm(session)
         session.warn("If it is interrupted, continue it with: \(again)")
         do throws(CommandError) {
-            try await writer.run(plan.steps)
+            try await writer.run(remaining)
         } catch {
             report(writer, of: plan, session)
             throw error
@@ -131,12 +142,11 @@ struct UndoCommand: ClientCommand {
     {
         let options =
             ["--to=\(point)"] + (prefix.bytes.isEmpty ? [] : ["--prefix=\(Base64.encode(prefix.bytes))"])
-            + identity.map { "--identity=\($0)" } + (history.map { ["--history=\($0)"] } ?? [])
+            + match.map { "--match=\($0)" } + identity.map { "--identity=\($0)" } + (history.map { ["--history=\($0)"] } ?? [])
         let bytes = try await ServerProgram.output(of: ["backup", "keys"] + options + [archive], for: "undo --from")
-        guard var response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
+        guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
             throw CommandError(.error, "the keys of the archive cannot be read; choose a longer prefix")
         }
-        response.kvs.removeAll { !isSelected($0.key) }
         return response
     }
 
@@ -147,33 +157,65 @@ struct UndoCommand: ClientCommand {
         }
     }
 
-    /// The selected keys at a revision, which the header of the result has. 0 is the current one.
+    /// The keys that an earlier preview has seen; nil without one, or if its revision has been compacted.
+    private func previewedKeys(_ session: Session) async throws(CommandError) -> [Mvccpb_KeyValue]? {
+        guard let previewedAt else { return nil }
+        do throws(CommandError) {
+            return try await selectedKeys(at: previewedAt, session).kvs
+        } catch {
+            guard error.cause == .compacted else { throw error }
+            session.warn("Warning: the preview's revision has been compacted, so keys that were deleted since then return too")
+            return nil
+        }
+    }
+
     private func keys(at revision: Int64, _ session: Session, ifCompacted advice: String) async throws(CommandError)
+        -> Etcdserverpb_RangeResponse
+    {
+        do throws(CommandError) {
+            return try await selectedKeys(at: revision, session)
+        } catch {
+            throw error.cause == .compacted ? CommandError(error.code, error.message, hint: advice) : error
+        }
+    }
+
+    /// The selected keys at a revision, which the header of the result has. 0 is the current one.
+    private func selectedKeys(at revision: Int64, _ session: Session) async throws(CommandError)
         -> Etcdserverpb_RangeResponse
     {
         var request = range
         request.revision = revision
         request.limit = Self.pageKeys
+        // Patterns often select a tiny part of their prefix.
+        request.keysOnly = !match.isEmpty
         var result = Etcdserverpb_RangeResponse()
         while true {
-            let page: Etcdserverpb_RangeResponse
-            do throws(CommandError) {
-                page = try await session.call(.range, request)
-            } catch {
-                throw error.cause == .compacted ? CommandError(error.code, error.message, hint: advice) : error
-            }
+            let page: Etcdserverpb_RangeResponse = try await session.call(.range, request)
             if request.revision == 0 { request.revision = page.header.revision }
             result.header = page.header
             result.header.revision = request.revision
-            result.kvs += page.kvs.filter { isSelected($0.key) }
+            result.kvs += request.keysOnly ? try await matchingValues(of: page, at: request.revision, session) : page.kvs
             guard page.more, let last = page.kvs.last else { return result }
             request.key = last.key + [0]
         }
     }
 
-    private func isSelected(_ key: Data) -> Bool {
-        match.isEmpty
-            || (!key.contains(0) && match.contains { fnmatch($0, String(decoding: key, as: UTF8.self), 0) == 0 })
+    /// Reads each run of matching keys in a page with one request.
+    private func matchingValues(of page: Etcdserverpb_RangeResponse, at revision: Int64, _ session: Session)
+        async throws(CommandError) -> [Mvccpb_KeyValue]
+    {
+        let patterns = KeyPatterns(match)
+        var pairs: [Mvccpb_KeyValue] = []
+        for run in page.kvs.split(whereSeparator: { !patterns.selects($0.key) }) {
+            let request = Etcdserverpb_RangeRequest.with {
+                $0.key = run[run.startIndex].key
+                $0.rangeEnd = run[run.endIndex - 1].key + [0]
+                $0.revision = revision
+            }
+            let response: Etcdserverpb_RangeResponse = try await session.call(.range, request)
+            pairs += response.kvs
+        }
+        return pairs
     }
 
     private func expired(_ leases: Set<Int64>, _ session: Session) async throws(CommandError) -> Set<Int64> {
@@ -190,20 +232,32 @@ struct UndoCommand: ClientCommand {
 
     private func preview(_ plan: UndoPlan, from now: Int64, to then: Int64, _ session: Session) {
         func size(_ pair: Mvccpb_KeyValue?) -> String { ByteSize.text(UInt64(pair?.value.count ?? 0)) }
-        list(plan.steps, session) { step in
+        func change(_ step: UndoPlan.Step) -> String {
             if step.now == nil { return "+ \(Self.name(step)) (\(size(step.then)))" }
             return step.then == nil
                 ? "- \(Self.name(step))" : "~ \(Self.name(step)) (\(size(step.now)) to \(size(step.then)))"
         }
-        list(plan.withoutLease, session) { "! \(Self.name($0)) stays as it is, because its lease is gone" }
+        list(plan.steps, session) { change($0) + ($0.hasLease ? ", although its lease is alive" : "") }
+        list(plan.omitted, session) { Self.line(for: $0.step, $0.reason) }
         let created = plan.steps.count { $0.now == nil }
         let deleted = plan.steps.count { $0.then == nil }
         session.line(
             "From revision \(now) back to revision \(then): \(created) to create, "
                 + "\(plan.steps.count - created - deleted) to change, \(deleted) to delete")
-        if !plan.withoutLease.isEmpty {
-            session.warn("Keys whose lease is gone are left out (\(plan.withoutLease.count)); see --without-leases")
-        }
+        let live = plan.omitted.count { $0.reason == .liveLease }
+        let ended = plan.omitted.count { $0.reason == .endedLease }
+        if live > 0 { session.warn("Keys whose lease is alive are left out (\(live)); see --live-leases") }
+        if ended > 0 { session.warn("Keys whose lease is gone are left out (\(ended)); see --without-leases") }
+    }
+
+    private static func line(for step: UndoPlan.Step, _ omission: UndoPlan.Omission) -> String {
+        let reason =
+            switch omission {
+            case .liveLease: "its lease is alive"
+            case .endedLease: "its lease is gone"
+            case .changedSincePreview: "it has changed since the preview"
+            }
+        return "! \(name(step)) stays as it is, because \(reason)"
     }
 
     private func confirm(_ session: Session) throws(CommandError) {
@@ -220,7 +274,7 @@ struct UndoCommand: ClientCommand {
     }
 
     private func report(_ writer: UndoWriter, of plan: UndoPlan, _ session: Session) {
-        list(writer.changed, session) { "! \(Self.name($0)) stays as it is, because it has changed since the preview" }
+        list(writer.changed, session) { Self.line(for: $0, .changedSincePreview) }
         list(writer.rejected, session) { "! \(Self.name($0.step)) was rejected: \($0.reason)" }
         session.line("Undid \(writer.doneCount) of \(counted(plan.steps.count, "key"))")
     }

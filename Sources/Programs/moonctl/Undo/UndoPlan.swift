@@ -29,16 +29,33 @@ struct UndoPlan {
             }
         }
 
+        var hasLease: Bool { now?.lease ?? 0 != 0 || then?.lease ?? 0 != 0 }
+
         func isDone(in present: Mvccpb_KeyValue?) -> Bool {
             (present?.value, present?.lease) == (then?.value, then?.lease)
         }
     }
 
+    /// Why a key that differs stays as it is.
+    enum Omission: Equatable {
+        /// A living client may hold it as a lock, or may have released it.
+        case liveLease
+        /// It would never expire.
+        case endedLease
+        case changedSincePreview
+    }
+
+    /// What the operator permits for keys with a lease.
+    struct LeaseRules {
+        var includesLive = false
+        /// Whether a key whose lease has ended returns without a lease.
+        var makesPermanent = false
+    }
+
     /// Deletes come first, the youngest key first. Then come the puts, the oldest key first. So an object of Kubernetes returns after
     /// its namespace and its owner, without which the controllers would delete it again.
     private(set) var steps: [Step]
-    /// Keys that stay as they are, because the lease that they had is gone.
-    private(set) var withoutLease: [Step] = []
+    private(set) var omitted: [(step: Step, reason: Omission)] = []
 
     init(now: [Mvccpb_KeyValue], then: [Mvccpb_KeyValue]) {
         var present = Dictionary(now.map { ($0.key, $0) }) { first, _ in first }
@@ -55,19 +72,24 @@ struct UndoPlan {
     /// The leases that the puts need.
     var leases: Set<Int64> { Set(steps.compactMap { $0.then?.lease }).subtracting([0]) }
 
-    /// - Parameter makesPermanent: whether such keys return without a lease, instead of staying as they are.
-    mutating func lose(_ leases: Set<Int64>, makesPermanent: Bool) {
-        steps = steps.compactMap { step in
-            guard let old = step.then, leases.contains(old.lease) else { return step }
-            // Its owner has written the same value again under a new lease.
-            if step.now?.value == old.value { return nil }
-            guard makesPermanent else {
-                withoutLease.append(step)
-                return nil
-            }
-            var permanent = step
-            permanent.then?.lease = 0
-            return permanent
-        }
+    /// Leaves out the keys that have a lease or had one, unless the rules permit them.
+    ///
+    /// - Parameter ended: those of ``leases`` that no longer exist.
+    mutating func applyLeaseRules(_ rules: LeaseRules, ended: Set<Int64>) {
+        func hasEnded(_ step: Step) -> Bool { ended.contains(step.then?.lease ?? 0) }
+        // The same value has been written again, by its owner under a new lease or by an earlier undo.
+        steps.removeAll { hasEnded($0) && $0.now?.value == $0.then?.value }
+        if !rules.makesPermanent { omit(.endedLease, where: hasEnded) }
+        for index in steps.indices where hasEnded(steps[index]) { steps[index].then?.lease = 0 }
+        if !rules.includesLive { omit(.liveLease, where: \.hasLease) }
+    }
+
+    mutating func omitChanges(after revision: Int64) {
+        omit(.changedSincePreview) { $0.now?.modRevision ?? 0 > revision }
+    }
+
+    private mutating func omit(_ reason: Omission, where isOmitted: (Step) -> Bool) {
+        omitted += steps.filter(isOmitted).map { ($0, reason) }
+        steps.removeAll(where: isOmitted)
     }
 }

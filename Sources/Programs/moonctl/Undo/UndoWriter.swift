@@ -1,4 +1,5 @@
 import Moonraft
+import MoonraftBase
 import MoonraftProgress
 import MoonraftWire
 
@@ -12,14 +13,37 @@ struct UndoWriter {
 
     let session: Session
     let batchKeys: Int
+    private let keysPerSecond: Int?
+    /// The end of the retries. It is set at the first failure after a response.
+    private var retryDeadline: ContinuousClock.Instant?
+    private var hasReportedRetry = false
     private(set) var doneCount = 0
     /// Keys that somebody has changed since the preview.
     private(set) var changed: [UndoPlan.Step] = []
     private(set) var rejected: [(step: UndoPlan.Step, reason: String)] = []
 
-    init(_ session: Session, batchKeys: Int) {
+    init(_ session: Session, batchKeys: Int, keysPerSecond: Int?) {
         self.session = session
-        self.batchKeys = batchKeys
+        self.batchKeys = min(batchKeys, keysPerSecond ?? .max)
+        self.keysPerSecond = keysPerSecond
+    }
+
+    /// Counts the steps that are done already and those whose key has changed, and returns the others.
+    ///
+    /// - Parameter present: those of their keys that exist now.
+    mutating func remaining(of steps: some Sequence<UndoPlan.Step>, present: [Mvccpb_KeyValue]) -> [UndoPlan.Step] {
+        let present = Dictionary(present.map { ($0.key, $0) }) { first, _ in first }
+        var remaining: [UndoPlan.Step] = []
+        for step in steps {
+            if step.isDone(in: present[step.key]) {
+                doneCount += 1
+            } else if present[step.key]?.modRevision != step.now?.modRevision {
+                changed.append(step)
+            } else {
+                remaining.append(step)
+            }
+        }
+        return remaining
     }
 
     /// - Throws: if the cluster fails, as opposed to rejecting one key.
@@ -34,9 +58,13 @@ struct UndoWriter {
                 return bytes <= Self.maxBatchBytes
             }
             let count = max(1, fitting.count)
+            let start = ContinuousClock.now
             try await write(rest.prefix(count))
             rest.removeFirst(count)
             bar.move(to: UInt64(steps.count - rest.count), of: UInt64(steps.count))
+            if let keysPerSecond, !rest.isEmpty {
+                try? await Task.sleep(until: start + .seconds(count) / keysPerSecond)
+            }
         }
     }
 
@@ -49,8 +77,8 @@ struct UndoWriter {
             if let single { $0.failure = [.with { $0.requestRange.key = single.key }] }
         }
         do throws(CommandError) {
-            let response: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
-            // An interrupted run may have written the key already.
+            let response = try await send(request)
+            // An attempt whose response was lost may have written the key already.
             if response.succeeded || single?.isDone(in: response.responses.first?.responseRange.kvs.first) == true {
                 return doneCount += batch.count
             }
@@ -62,9 +90,37 @@ struct UndoWriter {
         try await write(batch.prefix(batch.count / 2))
         try await write(batch.dropFirst(batch.count / 2))
     }
+
+    /// Repeats a transaction while the cluster is unavailable or asks for a lower rate. Its conditions make that safe.
+    ///
+    /// A full quota can have the same status as a limit on the rate. So the retries end when no transaction has passed for
+    /// the timeout of a command.
+    private mutating func send(_ request: Etcdserverpb_TxnRequest) async throws(CommandError)
+        -> Etcdserverpb_TxnResponse
+    {
+        var backoff = Backoff(first: .milliseconds(50), max: .milliseconds(500))
+        while true {
+            do throws(CommandError) {
+                let response: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
+                retryDeadline = nil
+                return response
+            } catch {
+                guard error.mayPassLater else { throw error }
+                let deadline = retryDeadline ?? .now + session.options.commandTimeout
+                retryDeadline = deadline
+                guard .now < deadline else { throw error }
+                if !exchange(&hasReportedRetry, with: true) { session.warn("Slowing down: \(error.message ?? "")") }
+                try? await Task.sleep(for: backoff.next())
+            }
+        }
+    }
 }
 
 extension CommandError {
+    fileprivate var mayPassLater: Bool {
+        cause == .unavailable || cause == .outcomeUnknown || (cause == .rejected && status == .resourceExhausted)
+    }
+
     /// Whether the cluster has looked at the request and has not applied it.
     fileprivate var isRejection: Bool {
         [.rejected, .permissionDenied, .invalidArgument, .notFound].contains(cause)

@@ -19,7 +19,7 @@ package final class ReplayedState {
     private static let compactionKeys = 10_000
 
     let machine: StateMachine
-    /// The revision at which ``keys(withPrefix:_:)`` reads; nil for the newest.
+    /// The revision at which ``keys(withPrefix:matching:_:)`` reads; nil for the newest.
     var earlierRevision: Int64?
 
     /// 0 if the name of the backup does not tell.
@@ -146,7 +146,7 @@ package final class ReplayedState {
     }
 
     /// Passes on the keys with a prefix, as the pieces of a `RangeResponse`.
-    package func keys(withPrefix prefix: [UInt8], _ consume: ([UInt8]) throws -> Void) throws {
+    package func keys(withPrefix prefix: [UInt8], matching patterns: KeyPatterns = KeyPatterns(), _ consume: ([UInt8]) throws -> Void) throws {
         let (key, end) = prefix.isEmpty ? ([0], [0]) : (prefix, KeyRange.prefixEnd(prefix))
         let cursor = try key.withUnsafeBytes { key in
             try end.withUnsafeBytes { end in
@@ -162,7 +162,9 @@ package final class ReplayedState {
         var writer = ByteWriter()
         while !cursor.isAtEnd {
             try cursor.read(upTo: 1 << 20, reader: reader, into: &writer)
-            try consume(exchange(&writer.bytes, with: []))
+            var piece = try Etcdserverpb_RangeResponse(serializedBytes: exchange(&writer.bytes, with: []))
+            piece.kvs.removeAll { !patterns.selects($0.key) }
+            try consume(piece.encoded)
         }
     }
 }

@@ -20,11 +20,11 @@ export function confirm({ title, warning, details, command, action }) {
 export class Operation {
   /**
    * @param {object} parts
-   *   title, text: what it is for; action: the button's text; inputs: elements of the form; parent: its place;
+   *   title, text: what it is for; action: the button's text, or nothing if only the command can do it;
+   *   inputs: elements of the form; parent: its place;
    *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
    *   choice(): what exactly is asked for, because the form can change while the question is open;
-   *   preview(): the same, if the server must be asked for it;
-   *   warning(choice), details(choice): what to know before it begins; run(choice): does just that and returns the message to show
+   *   warning(choice): what to know before it begins; run(choice): does just that and returns the message to show
    */
   constructor(parts) {
     Object.assign(this, parts);
@@ -39,7 +39,7 @@ export class Operation {
       { onsubmit: (event) => this.submit(event), oninput: () => this.refresh() },
       this.inputs,
       this.box,
-      element("div", { class: "row" }, this.button, this.hint),
+      element("div", { class: "row" }, this.action && this.button, this.hint),
       this.result,
     );
     this.panel = element(
@@ -62,15 +62,10 @@ export class Operation {
 
   async submit(event) {
     event.preventDefault();
+    if (!this.action) return;
     const command = this.command();
-    let choice = this.choice?.();
-    try {
-      // Without a preview, the question opens within the click.
-      if (this.preview) choice = await this.preview();
-    } catch (error) {
-      return this.tell(error.message, "problem");
-    }
-    if (!(await confirm({ title: `${this.title}?`, warning: this.warning(choice), details: this.details?.(choice), command, action: this.action }))) return;
+    const choice = this.choice?.();
+    if (!(await confirm({ title: `${this.title}?`, warning: this.warning(choice), command, action: this.action }))) return;
     this.isRunning = true;
     this.button.disabled = true;
     this.tell("Working…");

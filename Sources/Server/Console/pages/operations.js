@@ -75,7 +75,7 @@ const operations = [
   }),
 ];
 
-// The longest form comes last.
+// The forms that only compose a command come last.
 byID("operations").append(undo.panel, replacement.panel);
 
 /** @param {boolean} haveMembersChanged whether the lists of members must be made again */
