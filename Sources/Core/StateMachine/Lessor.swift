@@ -55,9 +55,12 @@ final class Lessor {
 
     /// The ids by expiry, as in etcd's listing, then in the order of their grants. etcd's clock is fine enough that
     /// two leases granted one after the other have different expiry times.
+    ///
+    /// A follower knows no expiry, so etcd's list has no order there. Sorting the ids alone is much cheaper.
     var idsByExpiry: [Int64] {
+        guard isPrimary else { return leases.keys.sorted() }
         // Sorting the objects themselves would follow two pointers for each comparison.
-        leases.values.map { (expiry: $0.expiry, serial: $0.serial, id: $0.id) }
+        return leases.values.map { (expiry: $0.expiry, serial: $0.serial, id: $0.id) }
             .sorted { $0.expiry != $1.expiry ? $0.expiry < $1.expiry : $0.serial < $1.serial }
             .map(\.id)
     }
