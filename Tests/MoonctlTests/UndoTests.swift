@@ -34,7 +34,9 @@ import Testing
     }
 
     @Test func aKeyWhoseLeaseIsGoneDoesNotDisplaceItsNewHolder() throws {
-        server.on("Range", "kvs { key: 'leader' value: 'ann' lease: 1 }", "\(header) kvs { key: 'leader' value: 'bob' lease: 2 }")
+        server.on(
+            "Range", "kvs { key: 'leader' value: 'ann' lease: 1 }",
+            "\(header) kvs { key: 'leader' value: 'bob' lease: 2 }")
         server.on("LeaseTimeToLive", "TTL: -1")
         #expect(try undo("--without-leases").out.hasPrefix("! leader stays as it is, because its lease is alive"))
         #expect(transactions().isEmpty)
@@ -81,6 +83,8 @@ import Testing
     @Test func onlyTheValuesOfMatchingKeysAreRead() throws {
         server.on("Range", "kvs { key: 'a' } kvs { key: 'b1' } kvs { key: 'b2' } kvs { key: 'c' }", "\(header)")
         _ = try undo("--match 'b*'")
-        #expect(server.calls().filter { !$0.contains("keys_only") } == [#"Range key: 'b1' range_end: 'b2\000' revision: 5"#])
+        #expect(
+            server.calls().filter { !$0.contains("keys_only") } == [#"Range key: 'b1' range_end: 'b2\000' revision: 5"#]
+        )
     }
 }

@@ -27,7 +27,10 @@ struct CommandError: Error, Sendable {
     /// gRPC's code for such a call.
     var status: StatusCode?
 
-    init(_ code: ExitStatus, _ message: String?, hint: String? = nil, cause: MoonraftError.Code? = nil, status: StatusCode? = nil) {
+    init(
+        _ code: ExitStatus, _ message: String?, hint: String? = nil, cause: MoonraftError.Code? = nil,
+        status: StatusCode? = nil
+    ) {
         self.code = code
         self.message = message
         self.hint = hint

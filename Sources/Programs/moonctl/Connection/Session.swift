@@ -55,7 +55,8 @@ final class Session: Sendable {
             return try Response(decoding: response)
         } catch {
             let failure = CommandError(error, of: method.adjusted(for: request))
-            throw CommandError(code, describe(error.clientText), hint: failure.hint, cause: failure.cause, status: failure.status)
+            throw CommandError(
+                code, describe(error.clientText), hint: failure.hint, cause: failure.cause, status: failure.status)
         }
     }
 

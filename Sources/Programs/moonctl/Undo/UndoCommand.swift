@@ -142,7 +142,8 @@ struct UndoCommand: ClientCommand {
     {
         let options =
             ["--to=\(point)"] + (prefix.bytes.isEmpty ? [] : ["--prefix=\(Base64.encode(prefix.bytes))"])
-            + match.map { "--match=\($0)" } + identity.map { "--identity=\($0)" } + (history.map { ["--history=\($0)"] } ?? [])
+            + match.map { "--match=\($0)" } + identity.map { "--identity=\($0)" }
+            + (history.map { ["--history=\($0)"] } ?? [])
         let bytes = try await ServerProgram.output(of: ["backup", "keys"] + options + [archive], for: "undo --from")
         guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
             throw CommandError(.error, "the keys of the archive cannot be read; choose a longer prefix")
@@ -164,7 +165,8 @@ struct UndoCommand: ClientCommand {
             return try await selectedKeys(at: previewedAt, session).kvs
         } catch {
             guard error.cause == .compacted else { throw error }
-            session.warn("Warning: the preview's revision has been compacted, so keys that were deleted since then return too")
+            session.warn(
+                "Warning: the preview's revision has been compacted, so keys that were deleted since then return too")
             return nil
         }
     }
@@ -194,7 +196,8 @@ struct UndoCommand: ClientCommand {
             if request.revision == 0 { request.revision = page.header.revision }
             result.header = page.header
             result.header.revision = request.revision
-            result.kvs += request.keysOnly ? try await matchingValues(of: page, at: request.revision, session) : page.kvs
+            result.kvs +=
+                request.keysOnly ? try await matchingValues(of: page, at: request.revision, session) : page.kvs
             guard page.more, let last = page.kvs.last else { return result }
             request.key = last.key + [0]
         }

@@ -146,7 +146,9 @@ package final class ReplayedState {
     }
 
     /// Passes on the keys with a prefix, as the pieces of a `RangeResponse`.
-    package func keys(withPrefix prefix: [UInt8], matching patterns: KeyPatterns = KeyPatterns(), _ consume: ([UInt8]) throws -> Void) throws {
+    package func keys(
+        withPrefix prefix: [UInt8], matching patterns: KeyPatterns = KeyPatterns(), _ consume: ([UInt8]) throws -> Void
+    ) throws {
         let (key, end) = prefix.isEmpty ? ([0], [0]) : (prefix, KeyRange.prefixEnd(prefix))
         let cursor = try key.withUnsafeBytes { key in
             try end.withUnsafeBytes { end in
