@@ -29,8 +29,8 @@ cp -r deploy/debian "$source/debian"
 maintainer="${MOONRAFT_MAINTAINER:-$(sed -n 's/^Maintainer: //p' deploy/debian/control)}"
 MAINTAINER="$maintainer" awk '/^Maintainer: / { $0 = "Maintainer: " ENVIRON["MAINTAINER"] } 1' deploy/debian/control >"$source/debian/control"
 cp deploy/systemd/moonraft.service "$source/debian/"
-for unit in service timer; do
-    cp "deploy/systemd/moonraft-backup.$unit" "$source/debian/moonraft.moonraft-backup.$unit"
+for unit in moonraft-{backup,drill}.{service,timer}; do
+    cp "deploy/systemd/$unit" "$source/debian/moonraft.$unit"
 done
 documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md RELEASING.md docs deploy proto)
 printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"

@@ -154,9 +154,10 @@ complete() { # WORD... completes the last one
 [ "$(complete moonraft serve --backup.fo)" = --backup.folder ] || fail "moonraft serve --backup.fo<TAB>"
 
 say "the units"
-systemd-analyze verify --man=no --root="$root" moonraft.service moonraft-backup.service moonraft-backup.timer
+systemd-analyze verify --man=no --root="$root" moonraft.service moonraft-{backup,drill}.{service,timer}
 [ -L "$root/etc/systemd/system/multi-user.target.wants/moonraft.service" ] || fail "the service does not start at boot"
 [ ! -e "$root/etc/systemd/system/timers.target.wants/moonraft-backup.timer" ] || fail "the timer starts by itself"
+[ ! -e "$root/etc/systemd/system/timers.target.wants/moonraft-drill.timer" ] || fail "the drill starts by itself"
 systemd-analyze security --offline=yes --threshold=20 --root="$root" moonraft.service | tail -1
 
 say "a backup by the timer's service"
@@ -249,6 +250,7 @@ under_systemd() {
     sed -i -E 's/^#(\[backup|folder|\[\[plugin|name = "audit|config)/\1/' "$root/etc/moonraft/moonraft.toml"
     system systemctl restart moonraft
     soon "the service makes no backup" logged moonraft 'backup saved'
+    system systemctl start moonraft-drill || fail "the drill fails"
     system moonctl defrag
     system systemctl reload moonraft || fail "the service cannot be reloaded"
     soon "the plugins were not loaded again" logged moonraft 'plugins reloaded'

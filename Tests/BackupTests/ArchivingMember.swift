@@ -209,6 +209,15 @@ final class ArchivingMember {
         events.compactMap { if case .note(.warning, let message) = $0, message.contains(text) { message } else { nil } }
     }
 
+    var node: Node {
+        get throws { try running().context.node }
+    }
+
+    /// The reason of each `backup failed`.
+    var failures: [String] {
+        events.compactMap { if case .backupFailed(_, let reason) = $0 { reason } else { nil } }
+    }
+
     /// The number of backups in each warning about backups of other data.
     var foreignBackupCounts: [Int] {
         events.compactMap { if case .backupsOfOtherData(_, let count, _) = $0 { count } else { nil } }

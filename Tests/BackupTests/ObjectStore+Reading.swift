@@ -1,8 +1,21 @@
+import MoonraftBase
 import MoonraftCryptography
 import MoonraftText
 import MoonraftWire
+import Synchronization
 
 @testable import MoonraftBackup
+
+extension RetryPolicy {
+    /// Its pauses only move a clock of its own.
+    static func withoutSleep() -> RetryPolicy {
+        let time = Mutex(Instant.distantPast)
+        var policy = RetryPolicy()
+        policy.now = { time.withLock { $0 } }
+        policy.sleep = { pause in time.withLock { $0 += pause } }
+        return policy
+    }
+}
 
 /// What the commands of `moonraft backup` find in an archive.
 extension ObjectStore {
@@ -11,6 +24,8 @@ extension ObjectStore {
         options.timelineID = timelineID
         options.identities = identities
         options.node.backend.mapBytes = 64 << 20
+        options.node.wal.segmentBytes = 4 << 20
+        options.retries = .withoutSleep()
         return ArchiveReader(self, options)
     }
 

@@ -96,6 +96,8 @@ def test_helm_lint_has_no_complaint(values):
     ({"restore": {"file": "a.db"}}, "claim"),
     ({"restore": {"to": "newest"}}, "claim"),
     ({"backup": {"recipients": ["AGE-SECRET-KEY-1"]}}, "recipients"),
+    ({"backup": {"enabled": True, "drill": {"schedule": "@daily"}}}, "existingClaim"),
+    ({"backup": {"enabled": True, "existingClaim": "a", "recipients": ["age1a"], "drill": {"schedule": "@daily"}}}, "identitySecret"),
 ], ids=lambda value: value if isinstance(value, str) else "")
 def test_a_wrong_value_is_rejected_by_name(values, named):
     result = helm("template", values=values)
@@ -135,6 +137,24 @@ def test_members_write_to_a_bucket_without_a_volume_and_only_the_restore_gets_th
     assert '"aws"' in json.dumps(members) and "age-key" not in json.dumps(members)
     assert job["containers"][0]["args"][:4] == ["backup", "restore", "s3://b/p", "--to=r12"]
     assert [volume["name"] for volume in job["volumes"]] == ["data", "s3", "identity"]
+
+
+@pytest.mark.parametrize("place, location, volume", [
+    ({"s3": {"url": "s3://b/p", "credentialsSecret": "aws"}}, "s3://b/p", "s3"),
+    ({"existingClaim": "shared"}, "/var/backups/moonraft", "backups")])
+def test_a_drill_runs_on_a_schedule_and_the_members_do_not_get_its_key(place, location, volume):
+    objects = render(backup={"enabled": True, "drill": {"schedule": "17 3 * * *", "identitySecret": "age-key"}, **place})
+    drill = objects["CronJob", "moonraft-drill"]["spec"]
+    pod = drill["jobTemplate"]["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    assert drill["schedule"] == "17 3 * * *" and container["args"][:4] == ["backup", "drill", location, "--max-age=25h"]
+    for volumes in pod["volumes"], container["volumeMounts"]:
+        assert [item["name"] for item in volumes] == ["scratch", volume, "identity"]
+    assert "age-key" not in json.dumps(objects["StatefulSet", "moonraft"])
+
+
+def test_a_restored_cluster_can_be_allowed_into_the_old_archive():
+    assert configuration(backup={"enabled": True, "allowCluster": "1234"})["backup"]["allow-cluster"] == "1234"
 
 
 def test_the_default_installation_has_tls_and_users():

@@ -200,6 +200,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var interval = Duration.seconds(BackupOptions().intervalSeconds)
         package var keep = BackupOptions().keep
         package var everyMember = false
+        /// A cluster id in hexadecimal; empty for none.
+        package var allowedCluster = ""
         /// Zero: the archive has no changes between its base backups.
         package var changeInterval = BackupOptions().changeInterval
         /// Zero: what `keep` and `interval` give.

@@ -120,6 +120,10 @@ extension BackupOptions {
         intervalSeconds = settings.backup.interval.wholeSeconds
         keep = settings.backup.keep
         everyMember = settings.backup.everyMember
+        allowedCluster = UInt64(settings.backup.allowedCluster, radix: 16)
+        guard allowedCluster != nil || settings.backup.allowedCluster.isEmpty else {
+            throw ConfigurationError(message: "backup.allow-cluster must be a cluster id in hexadecimal")
+        }
     }
 }
 

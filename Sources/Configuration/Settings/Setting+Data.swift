@@ -152,6 +152,11 @@ extension Setting {
             """
             Lets every member make its own backups.
             """),
+        .string(
+            "backup.allow-cluster", \.backup.allowedCluster,
+            """
+            Id of a cluster that may write into the archive although it holds backups of another cluster.
+            """),
     ]
 
     static let lease: [Setting] = [

@@ -1,4 +1,4 @@
-// `moonraft backup list|verify|restore`: reads the archive of backups without a running member.
+// `moonraft backup list|verify|drill|restore`: reads the archive of backups without a running member.
 
 import ArgumentParser
 import FoundationEssentials
@@ -19,14 +19,33 @@ struct BackupCommand: CommandGroup {
         commandName: "backup",
         abstract: "List, verify and restore an archive of backups.",
         subcommands: [
-            BackupListCommand.self, BackupVerifyCommand.self, BackupRestoreCommand.self, BackupKeysCommand.self,
+            BackupListCommand.self, BackupVerifyCommand.self, BackupDrillCommand.self, BackupRestoreCommand.self,
+            BackupKeysCommand.self,
         ])
+}
+
+/// A duration in the form of the settings, such as `90s`.
+struct DurationArgument {
+    let value: Duration
+}
+
+extension DurationArgument: ExpressibleByArgument {
+    init?(argument: String) {
+        guard let value = try? SettingText.duration(argument) else { return nil }
+        self.value = value
+    }
+
+    var defaultValueDescription: String { SettingText.text(value) }
 }
 
 /// Which archive a command reads.
 struct ArchiveOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The history to use, if the archive has several.", valueName: "id"))
     var history: String?
+
+    @Option(
+        help: ArgumentHelp("How long to wait for a bucket that is busy or unreachable.", valueName: "duration"))
+    var wait = DurationArgument(value: RetryPolicy().maxWait)
 
     @OptionGroup var file: ConfigurationOptions
 
@@ -52,6 +71,8 @@ struct ArchiveOptions: ParsableArguments {
         var options = ArchiveReader.Options { fail($0) }
         options.node = NodeOptions(settings)
         options.progress = steps?.move
+        options.retries.maxWait = wait.value
+        options.retries.onWait = { warn("waiting for the archive: \($0)") }
         let beside = URL(fileURLWithPath: options.node.dataDirectory).standardized.deletingLastPathComponent().path
         options.scratchParent = reading?.scratchDir ?? (makesDataDirectory && access(beside, W_OK) == 0 ? beside : nil)
         options.identities = try reading?.identities() ?? []
@@ -156,6 +177,38 @@ struct BackupVerifyCommand: ParsableCommand {
     }
 }
 
+struct BackupDrillCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "drill",
+        abstract: "Restore the newest point into a temporary data directory, compare its hash, and time that.",
+        usage: "moonraft backup drill [<options>] [<archive>] [<settings> ...]")
+
+    @Option(help: ArgumentHelp("Fail if the newest point is older than this.", valueName: "duration"))
+    var maxAge: DurationArgument?
+
+    @OptionGroup var reading: ReadingOptions
+    @OptionGroup var archive: ArchiveOptions
+
+    func run() throws {
+        guard try reading.point() == .newest else {
+            throw ConfigurationError(message: "a drill restores the newest point; `backup verify` takes any other")
+        }
+        let begun = secondsSince1970()
+        let steps = ProgressSteps()
+        let (reader, location, _) = try archive.open(reading, steps: steps)
+        let drill = try steps.run { try Drill.run(reader) }
+        if let maxAge { try drill.checkAge(atMost: maxAge.value, now: begun) }
+        print(
+            """
+            \(location): ok, the drill has passed
+            source \(drill.origin)
+            point  \(counted(drill.keyCount, "key")) at \(drill.point)
+            hash   \(drill.hash?.hexadecimal ?? "the SHA-256 of the base backup"), as the cluster recorded it
+            took   \((drill.duration.inSeconds * 100).rounded(.up) / 100) s
+            """)
+    }
+}
+
 struct BackupRestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a time or a revision, as a new data directory or as a backup file.",
@@ -182,6 +235,7 @@ struct BackupRestoreCommand: ParsableCommand {
         var reached = ""
         let state = try steps.run { try reader.restore(to: point) { reached = $0.description } }
         defer { withExtendedLifetime(state) {} }
+        print("the data is that of \(state.origin)")
         let source = "\(location) at \(reached),"
         guard let output else {
             let database = try state.checkedDatabase()

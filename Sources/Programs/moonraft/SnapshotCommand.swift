@@ -140,6 +140,11 @@ struct RevisionOptions: ParsableArguments {
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }
+        if restore.checked != nil || !settings.backup.directory.isEmpty {
+            print(
+                "If the cluster's id has changed, it makes no backups in the old archive. Give it a new backup.folder, "
+                    + "or set backup.allow-cluster to \(outcome.clusterID.hexadecimal)")
+        }
         if settings.cluster.size > 1 { print("Empty the data directories of the other members before you start them") }
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")

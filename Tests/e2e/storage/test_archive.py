@@ -102,6 +102,33 @@ def test_a_time_is_restored_as_a_data_directory_with_its_leases(start, tmp_path)
     assert "ok, 1 key at revision %d" % client.revision() in backup("verify", directory).stdout
 
 
+def test_a_drill_restores_the_newest_point_and_leaves_nothing_behind(start, tmp_path):
+    directory, scratch = tmp_path / "archive", tmp_path / "scratch"
+    scratch.mkdir()
+    revision = archived_put(await_base(start(directory)), directory, b"key")
+    report = backup("drill", directory, "--max-age", "1h", "--scratch-dir", scratch).stdout
+    assert "1 key at revision %d" % revision in report and "as the cluster recorded it" in report and "took" in report
+    assert not list(scratch.iterdir())
+
+
+def test_a_recovered_cluster_serves_and_says_that_it_has_no_backups_until_it_is_allowed(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    archived_put(server, directory, b"key")
+    old = server.client().range(b"key").header.cluster_id
+    server.kill()
+    shutil.rmtree(server.data)
+    report = backup("restore", *server.command()[1:], "--initial-cluster-token", "recovered").stdout
+    header = server.start().client().put(b"later").header
+    advice = "backup.allow-cluster to %x" % header.cluster_id
+    assert "that of cluster %x" % old in report and advice in report
+    eventually(lambda: advice in server.log_text() and metric(server, "moonraft_backup_failing") == 1, 30)
+    server.kill()
+    server.flags += ["--backup.allow-cluster", "%x" % header.cluster_id]
+    server.start()
+    await_revision(header.revision, directory)
+
+
 def test_a_point_can_be_written_as_a_snapshot_for_etcd(start, tmp_path):
     directory = tmp_path / "archive"
     server = await_base(start(directory))
@@ -222,6 +249,7 @@ def test_a_saved_snapshot_is_encrypted_and_a_file_that_age_has_encrypted_is_rest
 @pytest.mark.parametrize("flags, message", [
     (["--backup.recipients", "age1nonsense"], "not a public X25519 key"),
     (["--backup.recipients", "AGE-SECRET-KEY-1HIDDEN"], "not the secret one"),
+    (["--backup.allow-cluster", "production"], "a cluster id in hexadecimal"),
     (["--backup.folder", "gs://bucket"], "neither a directory nor s3://"),
     (["--backup.folder", "s3://bucket", "--backup.s3-endpoint", "minio:9000"], "must be http://")])
 def test_wrong_settings_are_rejected(flags, message):

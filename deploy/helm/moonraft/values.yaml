@@ -102,6 +102,18 @@ backup:
   existingClaim: ""
   size: 16Gi
   className: ""
+  # After a restore: the id of the new cluster, which may then write into the archive of the old one.
+  allowCluster: ""
+  # A CronJob that restores the newest point into a temporary volume. It needs a bucket or `existingClaim`.
+  drill:
+    # For example "17 3 * * *". Empty for no drills.
+    schedule: ""
+    # The drill fails if the newest point is older. This must exceed `interval`.
+    maxAge: 25h
+    # The history, if the archive has several.
+    history: ""
+    # A Secret whose key `identity` holds secret keys of age.
+    identitySecret: ""
 
 # After the loss of the quorum: the name of the pod that continues alone at its next start.
 recovery:

@@ -13,12 +13,13 @@ import MoonraftText
 package struct ArchiveReader {
     package struct Options {
         package var identities: [AgeIdentity] = []
-        /// Nil if the archive has only one that can hold the point.
+        /// Nil if the archive has only one.
         package var timelineID: UInt32?
         /// Where the temporary database goes; nil for `TMPDIR`.
         package var scratchParent: String?
         package var node = NodeOptions()
         package var progress: BackupFile.Progress?
+        package var retries = RetryPolicy()
         package var fatal: FatalHandler
 
         package init(fatal: @escaping FatalHandler) { self.fatal = fatal }
@@ -50,7 +51,7 @@ package struct ArchiveReader {
     private let store: any ObjectStore
     /// The name of the backup if the location is a single file.
     private let file: String?
-    private let options: Options
+    let options: Options
 
     package init(_ location: ArchiveLocation, environment: [String: String], _ options: Options) throws {
         self.options = options
@@ -60,13 +61,13 @@ package struct ArchiveReader {
             store = directory
             file = name
         } else {
-            store = try location.open(environment: environment)
+            store = RetryingStore(base: try location.open(environment: environment), policy: options.retries)
             file = nil
         }
     }
 
     init(_ store: any ObjectStore, _ options: Options) {
-        self.store = store
+        self.store = RetryingStore(base: store, policy: options.retries)
         self.options = options
         file = nil
     }
@@ -90,7 +91,7 @@ package struct ArchiveReader {
     /// Repeats `work` with a new list if it misses an object, and a base backup has expired since the last list.
     private func restartingAfterExpiry<Value>(_ first: Timeline, _ work: (Timeline) throws -> Value) throws -> Value {
         var listed = first
-        for _ in 0..<Self.maxRestarts {
+        for _ in 0...Self.maxRestarts {
             do {
                 return try work(listed)
             } catch let error as ArchiveError where error.isMissingObject {
@@ -100,7 +101,9 @@ package struct ArchiveReader {
                 listed = present
             }
         }
-        return try work(listed)
+        throw ArchiveError(
+            "an object does not exist any more, because the base backups expire faster than this command reads them. "
+                + "Raise backup.keep, or stop the cluster")
     }
 
     // MARK: One point
@@ -116,7 +119,7 @@ package struct ArchiveReader {
     {
         if file != nil { return try restore(to: point, in: nil, onlyKeys: onlyKeys, body) }
         // No object is downloaded after the call of `body`, so a restart never repeats that call.
-        return try restartingAfterExpiry(timeline(holding: point)) {
+        return try restartingAfterExpiry(onlyTimeline()) {
             try restore(to: point, in: $0, onlyKeys: onlyKeys, body)
         }
     }
@@ -154,22 +157,19 @@ package struct ArchiveReader {
         }
     }
 
-    private func timeline(holding point: RestorePoint) throws -> Timeline {
+    /// Names cannot show which timeline an operator means: an idle cluster archives no changes, and old objects expire.
+    private func onlyTimeline() throws -> Timeline {
         let all = try timelines()
-        let fitting = all.filter { timeline in
-            // A timeline without a base backup may have the newest writes, so another must not take its place unnoticed.
-            guard let start = timeline.windows.first?.start else { return point == .newest }
-            return switch point {
-            case .newest: true
-            case .revision(let revision): (start.revision...timeline.newest.revision).contains(revision)
-            case .time(let second): (start.time...timeline.newest.time).contains(second)
-            }
+        if all.count == 1 { return all[0] }
+        let choices = all.map { timeline in
+            let cluster = timeline.bases.first?.cluster ?? timeline.changes.first?.cluster ?? 0
+            return
+                "\(timeline.id.hexadecimal) of cluster \(cluster.hexadecimal), up to r\(timeline.newest.revision) at "
+                + "\(RestorePoint.time(timeline.newest.time))"
         }
-        if let only = all.count == 1 ? all.first : fitting.count == 1 ? fitting.first : nil { return only }
         throw ArchiveError(
-            "\(store.location) has the histories \(all.map(\.id.hexadecimal).joined(separator: ", ")). The newest may "
-                + "be that of a cluster which had lost its data. Look at `moonraft backup list`, and choose one with --history"
-        )
+            "\(store.location) has the histories \(choices.joined(separator: "; ")). The newest may be that of a copy, or "
+                + "of a cluster which had lost its data. Look at `moonraft backup list`, and choose one with --history")
     }
 
     /// The newest base backup that is not after the point. Only its content can tell, because it may be newer than its name.
@@ -259,9 +259,12 @@ package struct ArchiveReader {
         var good = (description: state.description, revision: state.revision)
         func reading<Value>(_ name: ChangesName?, _ step: () throws -> Value) throws -> Value {
             do { return try step() } catch {
+                let kind = (error as? ArchiveError)?.kind ?? .other
+                // An object that cannot be downloaded may be intact, and an older point would give up its writes.
+                guard name != nil || kind == .missing || kind == .damaged else { throw error }
                 let reason = name.map { "\(store.location)/\($0.text): \(error)" } ?? "\(error)"
                 var failure = Self.failure(reason, lastGood: good.description, good.revision)
-                failure.kind = (error as? ArchiveError)?.kind ?? .other
+                failure.kind = kind
                 throw failure
             }
         }
@@ -277,7 +280,10 @@ package struct ArchiveReader {
                 }
                 let isCompared = try reading(name) { try compare(frame, of: name, with: state.machine) }
                 try check(before: nil)
-                if isCompared { good = (state.description, state.revision) }
+                if isCompared {
+                    good = (state.description, state.revision)
+                    state.comparedIndex = state.machine.appliedIndex
+                }
                 if isReached, isCompared { return true }
                 if !isReached { try state.commitIfLarge() }
             }
@@ -310,7 +316,7 @@ package struct ArchiveReader {
                 try store.read(name.text, with: options.identities) {
                     bytes += $0
                     if bytes.count > Self.maxChangeBytes {
-                        throw ArchiveError("\(store.location)/\(name.text) is too long")
+                        throw ArchiveError("\(store.location)/\(name.text) is too long", kind: .damaged)
                     }
                 }
                 return (name, bytes)
@@ -320,7 +326,9 @@ package struct ArchiveReader {
                 let changes = try relist(listed)?.changes ?? []
                 timeline = Timeline(id: listed.id, bases: listed.bases, changes: changes)
                 // Without a replacement, an older state would pass for the newest.
-                if timeline?.next(after: index) == nil { throw error }
+                guard let next = timeline?.next(after: index) else { throw error }
+                // Some stores list an object a moment before they serve it.
+                if next == name { options.retries.sleep(.seconds(relistings)) }
             }
         }
         return nil

@@ -22,8 +22,13 @@ package final class ReplayedState {
     /// The revision at which ``keys(withPrefix:matching:_:)`` reads; nil for the newest.
     var earlierRevision: Int64?
 
-    /// 0 if the name of the backup does not tell.
-    private let clusterID: UInt64
+    /// Nil if the backup has been renamed, or was saved by hand.
+    let base: BackupName?
+    /// The last entry in that backup.
+    let baseIndex: LogIndex
+    /// The last entry after which the state had the hash that the cluster recorded.
+    var comparedIndex: LogIndex?
+
     private let scratch: ScratchDirectory
     private let backend: Backend
     private let reader: LMDBRecordReader
@@ -32,7 +37,7 @@ package final class ReplayedState {
 
     /// Reads and checks a backup.
     init(_ name: String, in store: any ObjectStore, _ options: ArchiveReader.Options) throws {
-        clusterID = BackupName(name)?.cluster ?? 0
+        base = BackupName(name)
         scratch = try ScratchDirectory(in: options.scratchParent ?? ScratchDirectory.usualParent)
         let path = "\(scratch.path)/backup"
         try Self.download(name, from: store, to: path, options)
@@ -50,6 +55,7 @@ package final class ReplayedState {
         try state.renew()
         defer { state.reset() }
         try machine.restore(from: BackendStateReader(reader: state, fatal: options.fatal))
+        baseIndex = machine.appliedIndex
     }
 
     private static func download(
@@ -124,6 +130,13 @@ package final class ReplayedState {
 
     package var keyCount: Int { machine.store.statistics.keys }
 
+    /// Whose data this is.
+    package var origin: String {
+        let cluster = base.map { "cluster \($0.cluster.hexadecimal), history \($0.timelineID.hexadecimal)" }
+        let names = machine.members.map(\.name).filter { !$0.isEmpty }.sorted()
+        return (cluster ?? "an unknown cluster") + (names.isEmpty ? "" : " (\(names.joined(separator: ", ")))")
+    }
+
     /// The revision, and the second of the last write if it is known.
     package var description: String {
         let second = machine.times.seconds(of: revision)?.upperBound
@@ -158,7 +171,7 @@ package final class ReplayedState {
             }
         }
         var start = Etcdserverpb_RangeResponse()
-        start.header.clusterID = clusterID
+        start.header.clusterID = base?.cluster ?? 0
         start.header.revision = revision
         try consume(start.encoded)
         var writer = ByteWriter()

@@ -109,6 +109,8 @@ final class ArchiveContext: Sendable {
     }
 
     /// Lists the archive, and compares it with what this member has written.
+    ///
+    /// - Throws: also if the archive belongs to another cluster.
     func scan(on workers: StoreWorkers) throws -> BackupPlan {
         let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
         func lacksWritten(_ timeline: Timeline) -> Bool {
@@ -128,6 +130,7 @@ final class ArchiveContext: Sendable {
             progress.listing.finish(scan, with: timeline)
             if let lostThrough { progress.lostThrough = lostThrough }
         }
+        try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
             node.report(.note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))

@@ -11,6 +11,8 @@ package struct BackupOptions: Equatable, Sendable {
     package var keep = 24
     /// Every member makes backups, not only one.
     package var everyMember = false
+    /// The cluster that may begin to write although the archive belongs to another one.
+    package var allowedCluster: UInt64?
     /// Zero: there are only base backups.
     package var changeInterval = Duration.seconds(1)
     /// Zero: what `keep` and the interval give.

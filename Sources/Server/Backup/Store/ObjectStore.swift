@@ -43,6 +43,8 @@ package protocol ObjectStore: Sendable {
     func list(_ prefix: String) throws -> [String]
     /// Passes an object on in pieces.
     func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws
+    /// The same without its first bytes.
+    func read(_ name: String, from offset: Int, _ consume: ([UInt8]) throws -> Void) throws
     /// The room that deleting an object would free. It matters only in a store that can lack room.
     func size(of name: String) throws -> UInt64
     func beginUpload(_ name: String) throws -> any Upload
@@ -73,6 +75,16 @@ extension ObjectStore {
         var size: UInt64 = 0
         try read(name) { size += UInt64($0.count) }
         return size
+    }
+
+    /// For stores in which it is cheap to read the first bytes again.
+    package func read(_ name: String, from offset: Int, _ consume: ([UInt8]) throws -> Void) throws {
+        var skipped = 0
+        try read(name) { bytes in
+            let count = min(offset - skipped, bytes.count)
+            skipped += count
+            if count < bytes.count { try consume(Array(bytes.dropFirst(count))) }
+        }
     }
 
     /// Writes an object, encrypted if there are recipients.

@@ -75,8 +75,10 @@ struct S3Store: ObjectStore {
         throw ArchiveError("the list of the objects in \(location) does not end")
     }
 
-    func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws {
-        var offset = 0
+    func read(_ name: String, _ consume: ([UInt8]) throws -> Void) throws { try read(name, from: 0, consume) }
+
+    func read(_ name: String, from start: Int, _ consume: ([UInt8]) throws -> Void) throws {
+        var offset = start
         var objectSize: Int?
         while offset < objectSize ?? .max {
             let response = try get(name, offset..<offset + partBytes)

@@ -62,6 +62,9 @@ backup:
   interval: {{ .Values.backup.interval }}
   keep: {{ .Values.backup.keep }}
   every-member: {{ not (or .Values.backup.existingClaim .Values.backup.s3.url) }}
+  {{- with .Values.backup.allowCluster }}
+  allow-cluster: {{ quote . }}
+  {{- end }}
   {{- with .Values.backup.recipients }}
   recipients: {{ toJson . }}
   {{- end }}
