@@ -176,7 +176,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
                 "MoonraftFormats", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftText", "MoonraftWire", nio, nioLocks, nioPosix,
+                "MoonraftText", "MoonraftThreads", "MoonraftWire", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(

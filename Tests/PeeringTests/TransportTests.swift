@@ -77,6 +77,19 @@ import Testing
         #expect(one.counters(2)?[.isActive] == 1)
     }
 
+    @Test func clocksAreCompared() throws {
+        func peer(_ id: MemberID, second: Int) throws -> TestPeer {
+            var configuration = quickConfiguration()
+            configuration.wallTime = { .seconds(second) }
+            return try TestPeer(id, configuration: configuration)
+        }
+        let (one, two) = try (peer(1, second: 100), peer(2, second: 700))
+        defer { one.close(); two.close() }
+        for peer in [one, two] { peer.transport.setMembers([one.member, two.member], removed: []) }
+        #expect(eventually { one.counters(2)?.clockOffsetSeconds == 600 })
+        #expect(eventually { two.counters(1)?.clockOffsetSeconds.rounded() == -600 })
+    }
+
     @Test func aRestartedPeerIsReachedAgain() throws {
         let port = try ReservedPort()
         defer { withExtendedLifetime(port) {} }

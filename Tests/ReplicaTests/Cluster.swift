@@ -48,6 +48,9 @@ final class Cluster {
     /// Members whose file was to be rebuilt, and members that were told to stop rebuilding, in order.
     private(set) var defragmentations: [MemberID] = []
     private(set) var interruptions: [MemberID] = []
+    /// How many seconds each wall clock is ahead. A member that is not listed has no wall clock.
+    var clockErrors: [MemberID: Int64] = [:]
+    var trueSecond: Int64 { 1_800_000_000 + now.uptime.wholeSeconds }
     var machineConfiguration = StateMachineConfiguration()
     var storeConfiguration = MVCCConfiguration()
     var configure: (inout RecoveryOptions) -> Void = { _ in }
@@ -166,7 +169,12 @@ final class Cluster {
     func pass(ticks: Int, for some: [MemberID]? = nil) throws {
         for _ in 0..<ticks {
             now += .milliseconds(100)
-            for id in some ?? ids { members[id]?.replica?.tick(now: now) }
+            for id in some ?? ids {
+                if let error = clockErrors[id] {
+                    members[id]?.replica?.clock.set(second: trueSecond + error, now: now)
+                }
+                members[id]?.replica?.tick(now: now)
+            }
             try settle()
         }
     }

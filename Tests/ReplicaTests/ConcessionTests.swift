@@ -17,7 +17,7 @@ private struct Fork {
         old = try Cluster.used()
         forced = try Cluster.used()
         old.crash(3)
-        try old.replica(1).wallClockSecond = 1
+        try old.replica(1).clock.set(second: 1, now: old.now)
         try old.give(.unreachable(3), to: 1)
         try forced.force(3, id: 8, second: second)
     }

@@ -16,11 +16,9 @@ import Testing
         state.firstEntryApplied(term: 2)
         _ = state.raiseFeatureLevel(to: .newest)
         state.quotaLedger.charge(100, through: 5)
-        state.stamped(second: 60)
         let next = LeaderState(after: state)
         #expect(!next.hasAppliedInTerm && next.proposedFeatureLevel == .oldest)
         #expect(next.quotaLedger.unappliedCost == 100)
-        #expect(!next.needsStamp(second: 60) && next.needsStamp(second: 61))
     }
 
     @Test mutating func theLineageIsCheckedOncePerInterval() {

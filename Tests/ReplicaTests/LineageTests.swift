@@ -248,7 +248,7 @@ import Testing
         let leader = try cluster.replica(1)
         try cluster.introduceAll()
         try cluster.pass(ticks: 2)
-        leader.wallClockSecond = 1_800_000_000
+        leader.clock.set(second: 1_800_000_000, now: cluster.now)
         #expect(try cluster.change(.newLearner(4)).memberIDs != nil)
         try cluster.pass(ticks: 1)
         #expect(leader.peerInfo.lineage?.lastWrite?.second == .max)

@@ -69,7 +69,7 @@ import Testing
         step(.begin)
         step(.records, 3, [record()])
         #expect(step(.finish) { $0.revision = 4 }.error == nil)
-        #expect(machine.state.times.revision(at: 500, current: 4) == nil && machine.state.times.seconds(of: 4) == nil)
+        #expect(machine.state.times.points(at: 500, current: 4).isEmpty && machine.state.times.seconds(of: 4) == nil)
     }
 
     @Test func theResponseSaysWhereTheMigrationStandsAlsoAfterARestart() throws {

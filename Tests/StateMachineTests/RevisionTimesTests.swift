@@ -4,28 +4,28 @@ import Testing
 
 @Suite struct RevisionTimesTests {
     /// Each pair is a second, and the revision before its first entry.
-    private func table(_ notes: [(Int64, Int64)]) -> RevisionTimes {
-        notes.reduce(into: RevisionTimes()) { $0.note(second: $1.0, revision: $1.1) }
+    private func table(_ notes: [(Int64, Int64)], level: FeatureLevel = .newest) -> RevisionTimes {
+        notes.reduce(into: RevisionTimes()) { $0.note(EntryTime(second: $1.0), revision: $1.1, level: level) }
     }
 
     @Test func aSecondBeginsBeforeItsFirstWrite() {
         let times = table([(100, 5), (101, 8), (500, 9)])
-        let found = [99, 100, 101, 102, 500, 501].map { times.revision(at: $0, current: 12)?.revision }
+        let found = [99, 100, 101, 102, 500, 501].map { times.onlyPoint(at: $0, current: 12)?.revision }
         #expect(found == [nil, 5, 8, 9, 9, 12])
         #expect([5, 6, 8, 9, 10].map(times.seconds) == [nil, 100...100, 100...100, 101...101, 500...500])
     }
 
     @Test func aNewClusterIsEmptyAtAnyEarlierTime() {
-        #expect(table([(100, 1)]).revision(at: 7, current: 4)?.revision == 1)
+        #expect(table([(100, 1)]).onlyPoint(at: 7, current: 4)?.revision == 1)
     }
 
     @Test func secondsWithoutWritesTakeNoRows() {
         let times = table((100...200).map { ($0, 5) })
-        #expect(times.rows.count == 2 && times.revision(at: 150, current: 9)?.revision == 5)
+        #expect(times.rows.count == 2 && times.onlyPoint(at: 150, current: 9)?.revision == 5)
     }
 
-    @Test func aLeaderWhoseClockIsBehindMergesTheRowsAfterItsTime() {
-        let times = table([(100, 1), (101, 2), (102, 3), (101, 4), (103, 5)])
+    @Test func atLevel06AClockThatIsBehindMergesTheRowsAfterItsTime() {
+        let times = table([(100, 1), (101, 2), (102, 3), (101, 4), (103, 5)], level: .version06)
         #expect(times.rows == [(100, 1), (101, 2), (103, 5)].map { .init(first: $0, last: $0, revision: $1) })
     }
 
@@ -34,7 +34,7 @@ import Testing
         let times = table((1...now).map { ($0, $0) })
         #expect(times.rows.count <= RevisionTimes.maxRows)
         for age in stride(from: 0, to: now, by: 97) {
-            let found = try #require(times.revision(at: now - age, current: now + 1))
+            let found = try #require(times.onlyPoint(at: now - age, current: now + 1))
             #expect(found.revision == found.second && (0...max(0, age - 600) / 64).contains(now - age - found.second))
         }
         #expect(try times.encoded.withUnsafeBytes { try RevisionTimes($0) } == times)
@@ -42,8 +42,16 @@ import Testing
 
     @Test func aTimeDoesNotChangeWhatAnEntrySays() {
         var entry = Command.encode(kind: .put, body: [1, 2, 3])
-        #expect(Command.second(of: entry) == nil)
+        #expect(Command.time(of: entry) == nil)
         Command.stamp(&entry, second: 1_800_000_000)
-        #expect(Command.second(of: entry) == 1_800_000_000 && Command.body(of: entry) == [1, 2, 3])
+        #expect(Command.time(of: entry)?.second == 1_800_000_000 && Command.body(of: entry) == [1, 2, 3])
+    }
+}
+
+extension RevisionTimes {
+    fileprivate func onlyPoint(at second: Int64, current: Int64) -> PointInTime? {
+        let points = points(at: second, current: current)
+        #expect(points.count <= 1)
+        return points.first
     }
 }

@@ -80,6 +80,21 @@ tests:
               runbook_url: docs/operating/runbook.md#the-network-is-slow
               summary: "a:2379 needs 1.005s to reach member b1."
 
+  - name: A clock is behind
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_peer_clock_offset_seconds{job="moonraft",instance="a:2379",To="b1"}', values: '-2x300'}
+      - {series: 'moonraft_peer_clock_offset_seconds{job="moonraft",instance="a:2379",To="c1"}', values: '1x300'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: MoonraftClocksDiffer, exp_alerts: []}
+      - eval_time: 6m
+        alertname: MoonraftClocksDiffer
+        exp_alerts:
+          - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-clocks-differ
+              summary: "The clocks of a:2379 and member b1 differ."
+
   - name: Requests fail and take long
     interval: 1m
     input_series:

@@ -98,6 +98,14 @@ groups:
           summary: "{{ $labels.instance }} needs {{ humanizeDuration $value }} to reach member {{ $labels.To }}."
           runbook_url: docs/operating/runbook.md#the-network-is-slow
 
+      - alert: MoonraftClocksDiffer
+        expr: abs(moonraft_peer_clock_offset_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ."
+          runbook_url: docs/operating/runbook.md#the-clocks-differ
+
       - alert: MoonraftEvenVoters
         expr: moonraft_check_failing{check="even-voters"} == 1
         for: 1h

@@ -59,7 +59,7 @@ extension Replica {
         let space = findSpace(for: entries, now: now)
         do throws(ProposalError) {
             let admitted = space.admitted(of: entries)
-            if !admitted.isEmpty { _ = try append(admitted) }
+            if !admitted.isEmpty { _ = try clock.propose(admitted, to: &raft, machine) }
             leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
             let isFinal = space.isDiskFull && participation.info(of: request.from)?.knowsFullDisks == true
             effects.messages += request.rejections(of: space.postponed, isFinal ? .diskFull : .leaderChanged)

@@ -78,7 +78,7 @@ extension Replica {
     private func proposeHere(_ batch: [QueuedProposal]) -> Bool {
         if batch.isEmpty { return true }
         do throws(ProposalError) {
-            let range = try append(batch.map(\.proposal.entry))
+            let range = try clock.propose(batch.map(\.proposal.entry), to: &raft, machine)
             proposals.track(batch, at: range, term: raft.term)
             return true
         } catch {
@@ -97,17 +97,6 @@ extension Replica {
             }
             return false
         }
-    }
-
-    /// Appends commands to the leader's log. The first one of each second gets the time (`RevisionTimes`).
-    func append(_ entries: consuming [[UInt8]]) throws(ProposalError) -> Range<LogIndex> {
-        guard let second = wallClockSecond, leaderState.needsStamp(second: second), machine.featureLevel >= .version06,
-            let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
-        else { return try raft.propose(entries) }
-        Command.stamp(&entries[0], second: second)
-        let range = try raft.propose(entries)
-        leaderState.stamped(second: second)
-        return range
     }
 
     func reject(_ batch: [QueuedProposal], _ error: NodeError) {

@@ -42,6 +42,7 @@ extension Replica {
         reportLogRepair(now)
         publish(now)
         if !awaitsSnapshot { backend.sampleRevision(machine.store.currentRevision, now: now) }
+        clock.observe(machine.times, revision: machine.store.currentRevision, now: now)
         if raft.leader != nil { leaderFound(now: now) }
         checkLeases(now: now)
         if raft.role == .leader, hasAppliedInTerm, serving.level != .nothing { runLeaderTimers(now) }
@@ -76,9 +77,11 @@ extension Replica {
         recordLineage(now)
         // A change may have waited for an entry that is applied by now.
         membership.retryChanges()
-        if let target = backend.dueAutoCompaction(
-            currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision, now: now)
-        {
+        if clock.hasSteppedBack(term: raft.term, level: machine.featureLevel) {
+            // This entry changes nothing, and only carries the time.
+            proposeOwn(Command.leaseCheckpoint([]), now: now)
+        }
+        if let target = backend.dueAutoCompaction(machine, clock, now: now) {
             proposeOwn(Command.compact(revision: target, origin: .core), now: now)
         }
         compactForQuota(now)

@@ -28,8 +28,7 @@ package final class Replica {
     var effects = Effects()
     package internal(set) var statistics = ReplicaStatistics()
 
-    /// The wall clock in seconds since 1970, which the host sets before each turn. Without it entries get no times.
-    package var wallClockSecond: Int64?
+    package var clock = LogClock()
     /// When a member that is stopping gives up its wait for the next leader.
     var stopDeadline: Instant?
 

@@ -13,7 +13,7 @@
 //   then     with bit 2: a varint with their length, and the preconditions (Preconditions/Precondition.swift)
 //   then     with bit 4: a varint with its length, and the write set of plugins (WriteSets/PluginWriteSet.swift)
 //   then     the body: one protobuf message, or the bytes of a string
-//   then     with bit 5: 8 bytes little endian: the leader's clock in seconds since 1970 (Lineage/RevisionTimes.swift)
+//   then     with bit 5: 8 bytes little endian: the leader's clock (Lineage/EntryTime.swift)
 //
 //   kind      body; messages without a package are those of proto/formats/state.proto
 //   1 to 4    etcdserverpb.PutRequest, DeleteRangeRequest, TxnRequest, CompactionRequest
@@ -289,20 +289,20 @@ package enum Command {
     }
 
     /// Adds the time to an entry. It is the last change before the entry enters the log.
-    package static func stamp(_ entry: inout [UInt8], second: Int64) {
+    package static func stamp(_ entry: inout [UInt8], second: Int64, elapsed: Int64? = nil) {
         guard entry.count >= headerSize, entry[3] & timeFlag == 0 else { return }
         entry[3] |= timeFlag
-        withUnsafeBytes(of: second.littleEndian) { entry.append(contentsOf: $0) }
+        let time = EntryTime(second: second, elapsed: elapsed)
+        withUnsafeBytes(of: time.bits.littleEndian) { entry.append(contentsOf: $0) }
     }
 
-    /// The time of an entry in seconds since 1970; nil when it has none.
-    package static func second(of entry: [UInt8]) -> Int64? {
+    /// The time of an entry; nil when it has none.
+    @inline(__always) package static func time(of entry: [UInt8]) -> EntryTime? {
         guard entry.count >= headerSize + timeSize, entry[3] & timeFlag != 0, entry[0] == formatVersion else {
             return nil
         }
-        return entry.withUnsafeBytes {
-            Int64(littleEndian: $0.loadUnaligned(fromByteOffset: $0.count - timeSize, as: Int64.self))
-        }
+        let bits = entry.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: $0.count - timeSize, as: Int64.self) }
+        return EntryTime(bits: Int64(littleEndian: bits))
     }
 
     /// The tag of an entry; nil when it has none.

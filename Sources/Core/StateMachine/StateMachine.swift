@@ -110,7 +110,7 @@ package final class StateMachine {
         if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
-        if let second = Command.second(of: data) { times.note(second: second, revision: store.currentRevision) }
+        if let time = Command.time(of: data) { times.note(time, revision: store.currentRevision, level: featureLevel) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
         let revisionBefore = store.currentRevision

@@ -39,7 +39,7 @@ extension Simulation {
         let inputs = process.mailbox
         process.mailbox.removeAll(keepingCapacity: true)
         let time = clock(process)
-        replica.wallClockSecond = Int64(process.clock.wallClock(at: now) / second)
+        replica.clock.set(second: Int64(process.clock.wallClock(at: now) / second), now: Instant(nanoseconds: time))
         if time >= replica.nextWake.nanoseconds {
             hardware.volumes?.measure(member, process, now: Instant(nanoseconds: time))
         }

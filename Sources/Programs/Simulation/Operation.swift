@@ -164,7 +164,7 @@ enum OperationMark {
     }
 
     static func number(of entry: [UInt8]) -> UInt64? {
-        let entry = entry.dropLast(Command.second(of: entry) == nil ? 0 : Command.timeSize)
+        let entry = entry.dropLast(Command.time(of: entry) == nil ? 0 : Command.timeSize)
         guard entry.count >= Command.headerSize + 10, entry[entry.count - 10] == tag[0],
             entry[entry.count - 9] == tag[1]
         else { return nil }

@@ -102,7 +102,7 @@ final class ReplicaDriver {
     private func handleInputs() -> Instant {
         parts.mailbox.takeAll(into: &inputs)
         let now = Instant.now
-        replica.wallClockSecond = secondsSince1970()
+        replica.clock.set(second: secondsSince1970(), now: now)
         let proposedBefore = replica.statistics.proposedBytes
         for input in inputs {
             if case .snapshotArrived(let message) = input, !parts.files.hasFile(of: message) { continue }

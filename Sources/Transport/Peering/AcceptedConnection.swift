@@ -66,7 +66,7 @@ final class AcceptedConnection: PeerConnectionOwner {
         case (.handshaking, .hello): receivedHello(payload, connection)
         case (.messages, .message), (.control, .message): receivedMessage(payload, connection)
         case (.messages, .hello): receivedRepeatedHello(payload, connection)
-        case (.messages, .ping), (.control, .ping): if payload.count == 8 { pong(Array(payload), connection) }
+        case (.messages, .ping), (.control, .ping): if payload.count == 8 { receivedPing(Array(payload), connection) }
         case (.snapshot(let receiver), _): receiver.received(kind, payload)
         case (.query(isAsked: false), .query): receivedQuery(Array(payload), connection)
         default: violation("unexpected frame of kind \(kind)", connection)
@@ -119,6 +119,13 @@ final class AcceptedConnection: PeerConnectionOwner {
             lastSignOfLifeAt = readAt
             context.inbox.receiving(from: peerID)
         }
+    }
+
+    private func receivedPing(_ payload: [UInt8], _ connection: PeerConnection) {
+        if case .control = state {
+            pong(PeerClock.payload(ping: payload, wallTime: context.configuration.wallTime()), connection)
+        }
+        pong(payload, connection)
     }
 
     private func pong(_ payload: [UInt8], _ connection: PeerConnection) {

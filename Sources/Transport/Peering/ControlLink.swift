@@ -29,6 +29,7 @@ final class ControlLink: PeerConnectionOwner {
     private var state = State.waiting(until: .distantPast)
     private lazy var backoff = context.retryBackoff
     private var pinger = Pinger()
+    private var peerClock = PeerClock()
 
     /// The first `sweep` dials.
     init(url: String, counters: PeerCounters, context: PeerContext) {
@@ -123,12 +124,21 @@ final class ControlLink: PeerConnectionOwner {
             let message = (try? Hello(decoding: payload, isRejection: true))?.rejection?.message
             connection.close("refused: \(printable(message ?? ""))")
         case (.pong, .open):
-            guard let roundTrip = pinger.pong(payload, at: .now()) else { return }
+            guard let roundTrip = pinger.pong(payload, at: .now()) else { return peerClock.receive(payload) }
             backoff.reset()
+            compareClocks(roundTrip: roundTrip)
             counters.roundTrip.observe(roundTrip)
             context.inbox.roundTripMeasured(to: id, roundTrip)
         default: connection.close("unexpected frame of kind \(kind)")
         }
+    }
+
+    private func compareClocks(roundTrip: Duration) {
+        let offset = peerClock.takeOffset(roundTrip: roundTrip, wallTime: context.configuration.wallTime()) ?? .zero
+        counters.set(.clockOffset, offset.inSeconds.bitPattern)
+        guard peerClock.shouldReport(offset) else { return }
+        let difference = "\(abs(offset.wholeSeconds)) s \(offset > .zero ? "ahead of" : "behind")"
+        context.note(.warning, "the clocks of the members differ: member \(id) is \(difference) this one")
     }
 
     func readCompleted(on connection: PeerConnection) {}

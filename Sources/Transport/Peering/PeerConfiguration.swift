@@ -1,6 +1,7 @@
 // The limits and timeouts of the peer transport, and what happens when they are reached.
 
 import MoonraftDNS
+import MoonraftThreads
 import NIOCore
 
 /// The limits of a `PeerTransport`.
@@ -53,6 +54,8 @@ package struct PeerConfiguration: Sendable {
     /// connection.
     package var pingInterval = TimeAmount.seconds(1)
     package var pingTimeout = TimeAmount.seconds(5)
+    /// The time since 1970, which members compare.
+    var wallTime: @Sendable () -> Duration = { timeSince1970() }
     /// The accepting side closes a connection after this time without input.
     package var idleTimeout = TimeAmount.seconds(15)
     /// A process that was heard from within this time counts as running, so another process with its id is rejected.

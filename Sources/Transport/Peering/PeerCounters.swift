@@ -15,6 +15,8 @@ package final class PeerCounters: Sendable {
         /// 1 while messages can be sent.
         case isActive
         case disconnects
+        /// The bits of ``PeerCounters/clockOffsetSeconds``.
+        case clockOffset
         case snapshotsSending, snapshotsSent, snapshotSendFailures
         case snapshotsReceiving, snapshotsReceived, snapshotReceiveFailures
     }
@@ -33,6 +35,9 @@ package final class PeerCounters: Sendable {
 
     /// Messages that were not sent because there was no connection, the queue was full or they were too large.
     package var sentFailures: UInt64 { dropped[0] }
+
+    /// How far the peer's wall clock is at least ahead, or behind if negative; 0 if that is unknown.
+    package var clockOffsetSeconds: Double { self[.isActive] == 1 ? Double(bitPattern: self[.clockOffset]) : 0 }
 
     package subscript(cell: Cell) -> UInt64 { cells[cell.rawValue] }
 

@@ -14,9 +14,11 @@ package enum AutoCompaction: Sendable, Equatable {
 
 /// Decides at which revision to compact. Pure: it takes the time and the current revision, and returns a revision.
 ///
-/// Periodic mode takes ten samples of the revision per interval; the interval is the period, but at most an hour.
-/// Once a whole period has passed, it compacts every interval to the sample that is one period old. Revision mode
-/// keeps the last N revisions and compacts every five minutes.
+/// Periodic mode compacts every interval to the newest revision that is known to be one period old; the interval is the period,
+/// but at most an hour. The replicated table of times knows that across restarts. It has no ages below feature level 0.7 or after
+/// an import, so each member also takes ten samples of the revision per interval. Neither depends on a wall clock.
+///
+/// Revision mode keeps the last N revisions and compacts every five minutes.
 package struct AutoCompactor {
     private let mode: AutoCompaction
     private var samples: Deque<(time: Instant, revision: Int64)> = []
@@ -28,11 +30,7 @@ package struct AutoCompactor {
 
     package init(_ mode: AutoCompaction, now: Instant) {
         self.mode = mode
-        switch mode {
-        case .off: break
-        case .periodic(let period): nextCompaction = now + period
-        case .revision: nextCompaction = now + Self.revisionInterval
-        }
+        if case .revision = mode { nextCompaction = now + Self.revisionInterval }
     }
 
     /// Notes the revision if a sample is due. Followers do this too, so a new leader need not wait for a whole period.
@@ -45,7 +43,11 @@ package struct AutoCompactor {
     }
 
     /// The revision to compact to now; nil when no compaction is due.
-    package mutating func tick(now: Instant, currentRevision: Int64) -> Int64? {
+    ///
+    /// - Parameter revisionOfAge: the newest revision that has an age, according to the table of times.
+    package mutating func tick(now: Instant, currentRevision: Int64, revisionOfAge: (Duration) -> Int64? = { _ in nil })
+        -> Int64?
+    {
         switch mode {
         case .off:
             return nil
@@ -57,13 +59,9 @@ package struct AutoCompactor {
             let interval = Swift.min(period, Self.maxInterval)
             sample(now: now, currentRevision: currentRevision)
             guard now >= nextCompaction else { return nil }
+            let sampled = samples.last { now - $0.time >= period }?.revision
+            guard let target = [revisionOfAge(period), sampled].compactMap(\.self).max() else { return nil }
             nextCompaction = now + interval
-            let horizon = now - period
-            var target: Int64 = 0
-            while let first = samples.first, first.time <= horizon {
-                target = first.revision
-                samples.removeFirst()
-            }
             return accept(target)
         }
     }

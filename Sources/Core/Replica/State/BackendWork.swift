@@ -178,9 +178,11 @@ struct BackendWork {
     }
 
     /// The revision to which the leader compacts now because of the history's age or length.
-    mutating func dueAutoCompaction(currentRevision: Int64, compactRevision: Int64, now: Instant) -> Int64? {
-        guard let target = autoCompactor.tick(now: now, currentRevision: currentRevision) else { return nil }
-        return target > compactRevision ? target : nil
+    mutating func dueAutoCompaction(_ machine: StateMachine, _ clock: LogClock, now: Instant) -> Int64? {
+        let target = autoCompactor.tick(now: now, currentRevision: machine.store.currentRevision) { age in
+            clock.revision(olderThan: age, in: machine.times, now: now)
+        }
+        return target.flatMap { $0 > machine.store.compactRevision ? $0 : nil }
     }
 
     /// The revision to which the leader compacts now because of the quota.

@@ -34,8 +34,6 @@ struct LeaderState {
     private(set) var reportedLag: [FollowerLag] = []
     private var logAges = LogAges()
     private var nextLineageCheck: Instant = .distantPast
-    /// The time of the last entry that this member has given one.
-    private var stampedSecond: Int64?
     private var activation: Activation?
     /// How far the log was searched for revocations of leases, and the last one found.
     private var revocations: (searched: LogIndex, last: LogIndex) = (0, 0)
@@ -46,7 +44,6 @@ struct LeaderState {
     init(after previous: LeaderState) {
         // A new leader may have appended entries before Raft reported its role.
         quotaLedger = previous.quotaLedger
-        stampedSecond = previous.stampedSecond
         // The next tick compares with what the host was told.
         reportedLag = previous.reportedLag
         logAges = previous.logAges
@@ -78,11 +75,6 @@ struct LeaderState {
     mutating func halt() { hasAppliedInTerm = false }
 
     // MARK: The leader's own entries
-
-    /// Whether the next entry is the first of its second (`RevisionTimes`).
-    @inline(__always) func needsStamp(second: Int64) -> Bool { second != stampedSecond }
-
-    mutating func stamped(second: Int64) { stampedSecond = second }
 
     /// Permits the commands of a level, starting with the one that raises it.
     ///

@@ -4,12 +4,20 @@
 import MoonraftFormats
 
 /// A replicated table from times to revisions. Times are seconds since 1970. Older rows are sparser.
+///
+/// The rows are in the order of the log, and record each step of the wall clock. A *steady* second is a time without these steps.
+/// Steady time never passes faster than real time, so it tells how old a revision is at least.
 package struct RevisionTimes: Equatable, Sendable {
     /// The revisions above `revision`, up to that of the next row, were written in the seconds `first` to `last`.
     package struct Row: Equatable, Sendable {
         var first: Int64
         var last: Int64
         var revision: Int64
+        /// The sum of the wall clock's steps before this row.
+        var offset: Int64 = 0
+
+        var steadyFirst: Int64 { first - offset }
+        var steadyLast: Int64 { last - offset }
     }
 
     static let maxRows = 2_048
@@ -17,9 +25,13 @@ package struct RevisionTimes: Equatable, Sendable {
     private static let exactSeconds: Int64 = 600
     /// An older row covers at most this fraction of its further age.
     private static let ageDivisor: Int64 = 64
-    private static let validSeconds: ClosedRange<Int64> = 0...1 << 40
+    /// The error of a difference between two times that are both rounded.
+    private static let roundingSeconds: Int64 = 2
+    private static let validOffsets: ClosedRange<Int64> = -(1 << 60)...1 << 60
 
     private(set) var rows: [Row] = []
+    /// The steady second since which all times have had `elapsed`. Before it, the clock may have stepped unnoticed.
+    private var measuredSince: Int64?
 
     package init() {}
 
@@ -29,47 +41,79 @@ package struct RevisionTimes: Equatable, Sendable {
     /// The last second in which an entry has entered the log; nil if none has a time.
     package var newestSecond: Int64? { rows.last?.last }
 
-    /// The store had `revision` before the first entry of this second.
-    mutating func note(second: Int64, revision: Int64) {
-        guard Self.validSeconds.contains(second) else { return }
-        // A row without writes says nothing, unless the table begins with it.
-        while let last = rows.last, last.revision > revision || (last.revision == revision && rows.count > 1) {
-            rows.removeLast()
+    /// Whether the table has every step of the clock since about this second.
+    package func isMeasured(since second: Int64) -> Bool { measuredSince.map { $0 <= second } == true }
+
+    /// The store had `revision` before the entry with this time.
+    package mutating func note(_ time: EntryTime, revision: Int64, level: FeatureLevel = .newest) {
+        guard EntryTime.validSeconds.contains(time.second) else { return }
+        var row = Row(first: time.second, last: time.second, revision: revision)
+        if level >= .version07 {
+            row.offset = offset(of: time)
+            measuredSince = time.elapsed == nil ? nil : measuredSince ?? row.steadyFirst
+            // A new leader may repeat a second.
+            if let last = rows.last, last.offset == row.offset, last.last >= row.first, last.revision <= revision {
+                return
+            }
         }
-        // A new leader may repeat a second, and its clock may be behind.
-        var row = Row(first: second, last: second, revision: revision)
-        while let last = rows.last, last.last >= second {
-            row = Row(first: min(last.first, second), last: second, revision: last.revision)
+        while isNewestRowReplaced(by: row) { rows.removeLast() }
+        // Release 0.6 needs ascending times, so there a clock that is behind takes over the later rows.
+        while level < .version07, let last = rows.last, last.last >= row.last {
+            row = Row(first: min(last.first, row.last), last: row.last, revision: last.revision)
             rows.removeLast()
         }
         rows.append(row)
-        if rows.count > Self.maxRows { thin(now: second) }
+        if rows.count > Self.maxRows { thin(now: row.steadyLast) }
     }
 
+    /// The sum of the wall clock's steps, if this is the next time in the log.
+    package func offset(of time: EntryTime) -> Int64 {
+        guard let last = rows.last else { return 0 }
+        let step = time.step(after: last.last)
+        if step == 0 { return last.offset }
+        // A corrected clock gets exactly its old offset, by which a search recognizes it.
+        let offset = last.offset + step
+        let known = rows.last { $0.offset != last.offset && abs($0.offset - offset) <= Self.roundingSeconds }
+        return known?.offset ?? offset
+    }
+
+    /// A row without writes says nothing, unless the table begins with it or it is the only trace of a step back.
+    private func isNewestRowReplaced(by row: Row) -> Bool {
+        guard let last = rows.last, last.revision >= row.revision else { return false }
+        if last.revision > row.revision { return true }
+        return rows.count > 1 && last.offset >= min(rows[rows.count - 2].offset, row.offset)
+    }
+
+    /// - Parameter now: a steady second.
     private mutating func thin(now: Int64) {
         var kept: [Row] = []
         for var row in rows.reversed() {
-            if let next = kept.last,
-                next.last - row.first <= (now - next.last - Self.exactSeconds) / Self.ageDivisor
-                    || kept.count >= Self.maxRows * 7 / 8
+            let isFull = kept.count >= Self.maxRows * 7 / 8
+            if let next = kept.last, next.offset == row.offset,
+                isFull || next.last - row.first <= (now - next.steadyLast - Self.exactSeconds) / Self.ageDivisor
             {
-                row.last = next.last
+                row.last = max(row.last, next.last)
                 kept.removeLast()
+            } else if isFull {
+                // No row spans a step, so the table forgets its oldest part.
+                break
             }
             kept.append(row)
         }
         rows = kept.reversed()
     }
 
-    /// The revision at the beginning of a second. If the table is too sparse there, the result is that of an earlier second.
+    /// The newest revision that is certain to be at least so many seconds older than the newest time, whatever the wall clocks
+    /// have done; nil if the measured part of the table is younger.
     ///
-    /// - Parameter current: the store's revision.
-    /// - Returns: nil for a time before the table begins.
-    package func revision(at second: Int64, current: Int64) -> (revision: Int64, second: Int64)? {
-        // Nothing was written before revision 1.
-        guard let oldest = rows.first, oldest.first <= second || oldest.revision <= 1 else { return nil }
-        guard let row = rows.first(where: { $0.last >= second }) else { return (current, second) }
-        return (row.revision, min(row.first, second))
+    /// - Parameters:
+    ///   - seconds: negative for a moment after the newest time.
+    ///   - current: the store's revision at the newest time.
+    package func revision(olderBy seconds: Int64, current: Int64) -> Int64? {
+        guard let newest = rows.last, let measuredSince else { return nil }
+        let horizon = newest.steadyLast - seconds - Self.roundingSeconds
+        guard horizon >= max(measuredSince, rows[0].steadyFirst) else { return nil }
+        return rows.first { $0.steadyLast >= horizon }?.revision ?? current
     }
 
     /// The seconds in one of which a revision was written; nil if it is older than the table.
@@ -82,12 +126,16 @@ extension RevisionTimes: ProtobufRepresentable {
     package init(proto: Format_RevisionTimes) throws(ApplyError) {
         let numbers = proto.differences
         guard numbers.count.isMultiple(of: 3), numbers.count <= 3 * Self.maxRows else { throw .malformed }
+        guard proto.steps.isEmpty || proto.steps.count == numbers.count / 3 else { throw .malformed }
+        measuredSince = proto.hasMeasuredSince ? proto.measuredSince : nil
         var row = Row(first: 0, last: 0, revision: 0)
         for start in stride(from: 0, to: numbers.count, by: 3) {
             row.first = row.last &+ numbers[start]
             row.last = row.first &+ numbers[start + 1]
             row.revision &+= numbers[start + 2]
-            guard Self.validSeconds.contains(row.first), Self.validSeconds.contains(row.last), row.first <= row.last
+            if !proto.steps.isEmpty { row.offset &+= proto.steps[start / 3] }
+            guard EntryTime.validSeconds.contains(row.first), EntryTime.validSeconds.contains(row.last),
+                row.first <= row.last, Self.validOffsets.contains(row.offset)
             else { throw .malformed }
             rows.append(row)
         }
@@ -100,8 +148,11 @@ extension RevisionTimes: ProtobufRepresentable {
             message.differences.append(row.first - before.last)
             message.differences.append(row.last - row.first)
             message.differences.append(row.revision &- before.revision)
+            message.steps.append(row.offset - before.offset)
             before = row
         }
+        if message.steps.allSatisfy({ $0 == 0 }) { message.steps = [] }
+        if let measuredSince { message.measuredSince = measuredSince }
         return message
     }
 }

@@ -125,6 +125,12 @@ struct UndoCommand: ClientCommand {
             $0.time = second
         }
         let response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
+        guard response.candidates.isEmpty else {
+            let candidates = response.candidates.map { "r\($0)" }.joined(separator: " or ")
+            throw CommandError(
+                .error, "a clock of the cluster was wrong around \(point), so that time can mean \(candidates)",
+                hint: "Compare them with --dry-run, and name a revision with --to.")
+        }
         guard response.hasPoint else {
             throw CommandError(
                 .error, "the cluster does not know its revision at \(point)", hint: "Name a revision. Or: \(advice)")

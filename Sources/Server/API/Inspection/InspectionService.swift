@@ -8,6 +8,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftStateMachine
+import MoonraftThreads
 import MoonraftWire
 import SwiftProtobuf
 
@@ -73,10 +74,7 @@ final class InspectionService {
             response.compactRevision = max(0, store.compactRevision)
             let times = context.status.replicated.times.withLock { $0 }
             if wanted.time > 0 {
-                if let (revision, second) = times.revision(at: wanted.time, current: response.header.revision) {
-                    response.point.revision = revision
-                    response.point.time = second
-                }
+                response.addPoint(at: wanted.time, times, now: secondsSince1970())
                 return respond(request, response, about: range)
             }
             let versions = range.key.withUnsafeBytes {

@@ -13,6 +13,7 @@ enum PeerMetrics {
         lag(node.status, &out)
         // Omit families without samples, like etcd's metrics library.
         if peers.isEmpty { return }
+        clocks(peers, &out)
         let own = node.memberID.description
         func links(_ name: String, _ type: MetricType, _ help: String, _ value: (PeerCounters) -> UInt64) {
             out.family(name, type, help)
@@ -102,6 +103,13 @@ enum PeerMetrics {
                 name, labels: [(label, peer.id.description)], bounds: histogram.buckets.upperBounds,
                 counts: counts, sum: sum)
         }
+    }
+
+    private static func clocks(_ peers: [PeerCounters], _ out: inout Exposition) {
+        let name = "moonraft_peer_clock_offset_seconds"
+        out.family(
+            name, .gauge, "How far the peer's wall clock is at least ahead of this member's; negative if behind.")
+        for peer in peers { out.sample(name, labels: [("To", peer.id.description)], peer.clockOffsetSeconds) }
     }
 
     private static func replica(_ status: NodeStatus, _ out: inout Exposition) {

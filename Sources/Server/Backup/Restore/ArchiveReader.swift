@@ -27,15 +27,18 @@ package struct ArchiveReader {
 
     /// Where a replay ends.
     private enum Goal {
-        case point(RestorePoint)
+        case newest
+        case revision(Int64)
+        case time(TimeGoal)
         case index(LogIndex)
 
         /// - Parameter next: the entry that would follow; nil if it is not known.
         func isReached(by machine: StateMachine, before next: Entry?) -> Bool {
             switch self {
-            case .point(.newest): false
-            case .point(.revision(let revision)): machine.store.currentRevision >= revision
-            case .point(.time(let second)): next.flatMap { Command.second(of: $0.data) }.map { $0 >= second } == true
+            case .newest: false
+            case .revision(let revision): machine.store.currentRevision >= revision
+            case .time(let time):
+                next.flatMap { Command.time(of: $0.data) }.map { time.isReached(by: machine, before: $0) } == true
             case .index(let index): machine.appliedIndex >= index
             }
         }
@@ -128,13 +131,20 @@ package struct ArchiveReader {
         to point: RestorePoint, in listed: Timeline?, onlyKeys: Bool, _ body: (ReplayedState) throws -> Void
     ) throws -> ReplayedState {
         var timeline = listed
-        let state = try base(for: point, in: timeline, onlyKeys: onlyKeys)
+        let goal: Goal =
+            switch point {
+            case .newest: .newest
+            case .revision(let revision): .revision(revision)
+            case .time(let second): .time(try TimeGoal(second, newest: newestState(withTimesSince: second, in: listed)))
+            }
+        let state = try base(for: point, goal, in: timeline, onlyKeys: onlyKeys)
         func accept(_ state: ReplayedState) throws {
-            try Self.check(state, for: point, in: listed)
+            if state.machine.importing != nil { throw ArchiveError("\(point) is inside a migration from etcd") }
+            if case .time(let time) = goal { try time.check(state) }
             try body(state)
         }
         if state.earlierRevision == nil {
-            if try replay(state, &timeline, until: .point(point), accept) { return state }
+            if try replay(state, &timeline, until: goal, accept) { return state }
             try explainEnd(of: state, in: timeline, point)
         }
         try state.commit()
@@ -142,19 +152,31 @@ package struct ArchiveReader {
         return state
     }
 
-    /// Throws if the state at which a replay has stopped may not be the one that the operator means.
-    private static func check(_ state: ReplayedState, for point: RestorePoint, in timeline: Timeline?) throws {
-        let machine = state.machine
-        if machine.importing != nil { throw ArchiveError("\(point) is inside a migration from etcd") }
-        guard case .time(let second) = point, state.earlierRevision == nil else { return }
-        if machine.times.newestSecond == nil, state.revision > 1 {
-            throw ArchiveError("the entries before \(point) have no times, so name a revision")
+    /// The latest state that can be read. Only later entries show that a clock was wrong at a time.
+    ///
+    /// Damage after that time must not prevent its restore. Damage before it is reported by the restore itself.
+    private func newestState(withTimesSince second: Int64, in listed: Timeline?) throws -> ReplayedState? {
+        func unlessBroken<Value>(_ read: () throws -> Value) throws -> Value? {
+            do { return try read() } catch {
+                if (error as? ArchiveError)?.kind == .unavailable { throw error }
+                return nil
+            }
         }
-        let later = timeline?.changes.filter { $0.indexes.upperBound > machine.appliedIndex } ?? []
-        if later.contains(where: { $0.time < second }) {
-            throw ArchiveError(
-                "the leader's clock has passed \(point) twice, first after \(state.description); name a revision")
+        func load(_ name: String?) throws -> ReplayedState? {
+            try name.flatMap { name in try unlessBroken { try ReplayedState(name, in: store, options) } }
         }
+        let bases = listed?.bases ?? []
+        let earlier = bases.last { $0.time < second } ?? bases.first
+        var loaded = try load(file ?? bases.last?.text)
+        if earlier != bases.last, loaded?.times.isMeasured(since: second) != true {
+            // Frees its memory and its files first.
+            loaded = nil
+            loaded = try load(earlier?.text)
+        }
+        guard let loaded else { return nil }
+        var timeline = listed
+        _ = try unlessBroken { try replay(loaded, &timeline, until: .newest) { _ in } }
+        return loaded
     }
 
     /// Names cannot show which timeline an operator means: an idle cluster archives no changes, and old objects expire.
@@ -173,16 +195,18 @@ package struct ArchiveReader {
     }
 
     /// The newest base backup that is not after the point. Only its content can tell, because it may be newer than its name.
-    private func base(for point: RestorePoint, in timeline: Timeline?, onlyKeys: Bool) throws -> ReplayedState {
+    private func base(for point: RestorePoint, _ goal: Goal, in timeline: Timeline?, onlyKeys: Bool) throws
+        -> ReplayedState
+    {
         let bases = timeline?.bases ?? []
         let windowStarts = timeline?.windows.map { $0.bases[0] } ?? []
         let fitting = bases.filter { base in
-            switch point {
-            case .newest: true
+            switch goal {
+            case .newest, .index: true
             // Users and leases change without a new revision, so a backup with that very revision may be too late.
             case .revision(let revision):
                 base.revision < revision || (base.revision == revision && windowStarts.contains(base))
-            case .time(let second): base.time < second
+            case .time(let time): time.follows(revision: base.revision, time: base.time)
             }
         }
         // If the cluster was idle, a later backup holds the point too.
@@ -192,15 +216,14 @@ package struct ArchiveReader {
             let state = try ReplayedState(name, in: store, options)
             let machine = state.machine
             var revision: Int64?
-            switch point {
-            case .newest: return state
+            switch goal {
+            case .newest, .index: return state
             case .revision(let wanted):
                 if machine.store.currentRevision <= wanted { return state }
                 revision = wanted
-            case .time(let second):
-                if machine.times.newestSecond.map({ $0 < second }) != false { return state }
-                let found = machine.times.revision(at: second, current: machine.store.currentRevision)
-                revision = found?.second == second ? found?.revision : nil
+            case .time(let time):
+                if time.follows(revision: state.revision, time: machine.times.newestSecond) { return state }
+                revision = time.exactRevision(in: machine)
             }
             if onlyKeys, let revision, revision >= machine.store.compactRevision {
                 state.earlierRevision = revision
@@ -377,7 +400,7 @@ package struct ArchiveReader {
             before = (name, state)
         }
         guard let (name, state) = before else { return }
-        _ = try replay(state, &timeline, until: .point(.newest)) { _ in }
+        _ = try replay(state, &timeline, until: .newest) { _ in }
         try explainEnd(of: state, in: timeline, .newest)
         report(name, state.description)
     }

@@ -147,7 +147,7 @@ final class ChangeShipper {
         let entries = log.entries.drop { $0.index <= end.index }
         guard let first = entries.first, let last = entries.last else { return }
         let name = ChangesName(
-            cluster: node.clusterID, time: log.times.newestSecond ?? clock.wallTime().wholeSeconds,
+            cluster: node.clusterID, time: log.newestSecond ?? clock.wallTime().wholeSeconds,
             revision: log.revision,
             timelineID: end.timelineID,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),

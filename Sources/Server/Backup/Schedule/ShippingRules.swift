@@ -81,6 +81,12 @@ struct ArchiveEnd: Equatable {
     }
 }
 
+extension AppliedLog {
+    /// The time in the name of its object. If the clock has gone back since the last write, it is the time of that write, because an
+    /// earlier one would look like a rollback (``Timeline/isLeft(by:)``).
+    var newestSecond: Int64? { times.newestSecond.map { max($0, times.seconds(of: revision)?.lowerBound ?? 0) } }
+}
+
 extension Timeline {
     /// Whether a log cannot be the continuation of these objects: the cluster has gone back to an older state, or a member has been
     /// forced to continue alone.

@@ -280,6 +280,28 @@ extension Topic {
                     ])
             ]),
         Topic(
+            title: "The clocks differ",
+            checks: [
+                Check(
+                    name: "clocks-differ", severity: .warning,
+                    advice:
+                        "Synchronize the clocks with NTP. Until then, undo and restore to revisions instead of times.",
+                    detector: .member { member in
+                        member.metrics.now.ofConnectedFollowers("moonraft_peer_clock_offset_seconds")
+                            .filter { abs($0.value) > 1 }
+                            .map { peer, offset -> Symptom in
+                                let difference = "\(Quantity.period(abs(offset))) \(offset > 0 ? "ahead" : "behind")"
+                                return "The clock of \(member.name(of: peer)) is \(difference)."
+                            }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftClocksDiffer", .warning, for: "5m",
+                            "abs(moonraft_peer_clock_offset_seconds) > 1",
+                            summary: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ.")
+                    ])
+            ]),
+        Topic(
             title: "The number of voters is even",
             checks: [
                 Check(

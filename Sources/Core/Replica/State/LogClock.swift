@@ -1,0 +1,79 @@
+import MoonraftBase
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// Relates this member's clocks to the times in the log (`RevisionTimes`).
+package struct LogClock {
+    /// Both clocks at one moment.
+    private struct Reading {
+        let second: Int64
+        let instant: Instant
+    }
+
+    private var reading: Reading?
+    /// The last time that this member has put into the log.
+    private var stamped: (reading: Reading, term: Term)?
+    /// The newest row of the table, with the time and the revision at which this member first saw it.
+    private var observed: (row: RevisionTimes.Row, at: Instant, revision: Int64)?
+
+    /// The host calls this before each turn. Without it entries get no times.
+    ///
+    /// - Parameter second: the wall clock at `now`, in seconds since 1970.
+    @inline(__always) package mutating func set(second: Int64, now: Instant) {
+        reading = Reading(second: second, instant: now)
+    }
+
+    /// Runs at each tick of every member.
+    mutating func observe(_ times: RevisionTimes, revision: Int64, now: Instant) {
+        if times.newestRow != observed?.row { observed = times.newestRow.map { ($0, now, revision) } }
+    }
+
+    /// The newest revision that the table proves to have this age; nil if there is none.
+    func revision(olderThan age: Duration, in times: RevisionTimes, now: Instant) -> Int64? {
+        guard let observed, observed.row == times.newestRow else { return nil }
+        return times.revision(olderBy: (age - (now - observed.at)).wholeSeconds, current: observed.revision)
+    }
+
+    // MARK: The leader
+
+    /// Whether the clock has gone back since this leader's last entry. The log must learn that even if no client writes, because
+    /// it puts the earlier times in doubt.
+    func hasSteppedBack(term: Term, level: FeatureLevel) -> Bool {
+        guard level >= .version07, let reading, let stamped, stamped.term == term else { return false }
+        let time = EntryTime(second: reading.second, elapsed: Self.rounded(reading.instant - stamped.reading.instant))
+        return time.step(after: stamped.reading.second) < 0
+    }
+
+    /// Appends commands to the leader's log. The first one of each second and of each term gets the time.
+    @inline(__always)
+    mutating func propose(_ entries: consuming [[UInt8]], to raft: inout RaftCore, _ machine: StateMachine)
+        throws(ProposalError) -> Range<LogIndex>
+    {
+        guard let reading, needsStamp(at: reading, term: raft.term), machine.featureLevel >= .version06,
+            let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
+        else { return try raft.propose(entries) }
+        Command.stamp(&entries[0], second: reading.second, elapsed: elapsed(until: reading.instant, raft, machine))
+        let range = try raft.propose(entries)
+        stamped = (reading, raft.term)
+        return range
+    }
+
+    @inline(__always) private func needsStamp(at reading: Reading, term: Term) -> Bool {
+        guard let stamped, stamped.term == term, stamped.reading.second == reading.second else { return true }
+        // A clock that was set back can show the same second again.
+        return reading.instant.nanoseconds > stamped.reading.instant.nanoseconds &+ 1_000_000_000
+    }
+
+    /// See ``EntryTime/elapsed``.
+    private func elapsed(until now: Instant, _ raft: borrowing RaftCore, _ machine: StateMachine) -> Int64? {
+        guard machine.featureLevel >= .version07 else { return nil }
+        if let stamped, stamped.term == raft.term { return Self.rounded(now - stamped.reading.instant) }
+        guard let observed, observed.row == machine.times.newestRow else { return 0 }
+        for index in stride(from: machine.appliedIndex + 1, through: raft.log.lastIndex, by: 1) {
+            guard let entry = raft.log.entry(at: index), Command.time(of: entry.data) == nil else { return 0 }
+        }
+        return Self.rounded(now - observed.at)
+    }
+
+    private static func rounded(_ time: Duration) -> Int64 { (time + .milliseconds(500)).wholeSeconds }
+}

@@ -1,0 +1,60 @@
+import MoonraftKVCodec
+import MoonraftStateMachine
+import MoonraftText
+import Testing
+
+@testable import MoonraftBackup
+
+/// Restores to a time after the leader's clock was wrong.
+struct ClockStepTests {
+    /// Writes "before", "wrong", "after" and "last", ten seconds apart, and archives them in one object. The clock is off for "wrong".
+    ///
+    /// - Returns: the true second of "wrong", which is revision 3.
+    private func archive(error: Int64, level: FeatureLevel) throws -> (ArchivingMember, Int64) {
+        let member = try ArchivingMember { $0.nodeOptions.replica.maxFeatureLevel = level }
+        try waitFor { try member.featureLevel == level }
+        try member.ship()
+        try member.backUpIfDue()
+        let second = member.second + 19
+        for key in ["before", "wrong", "after", "last"] {
+            member.pass(seconds: 9)
+            var writer = ByteWriter()
+            writer.string(1, key)
+            var entry = Command.encode(kind: .put, body: writer.bytes)
+            Command.stamp(
+                &entry, second: member.second + (key == "wrong" ? error : 0), elapsed: level >= .version07 ? 10 : nil)
+            try member.apply(entry)
+        }
+        try member.ship()
+        return (member, second)
+    }
+
+    @Test(arguments: [600, -600] as [Int64]) func aStepOfTheClockHidesNoWrites(error: Int64) throws {
+        let (member, second) = try archive(error: error, level: .version07)
+        try member.backUp()
+        #expect(try member.store.keys(at: .time(second - 5)).keys.sorted() == ["before"])
+        #expect(try member.store.keys(at: .time(second + 15)).keys.sorted() == ["after", "before", "wrong"])
+        #expect(try member.store.timelineIDs().count == 1)
+    }
+
+    @Test(
+        arguments: [(error: 600, distance: 15, "r2 or r4"), (-600, -5, "r2 or r3")]
+            as [(error: Int64, distance: Int64, String)])
+    func anArchiveOfLevel06NamesTheCandidates(error: Int64, distance: Int64, candidates: String) throws {
+        let (member, second) = try archive(error: error, level: .version06)
+        try member.backUp()
+        let failure = member.store.failure(at: .time(second + distance))
+        #expect(failure.contains("can mean \(candidates);"))
+    }
+
+    @Test func aCorrectedClockIsNoRollback() throws {
+        let member = try ArchivingMember.withBase()
+        try member.put("key")
+        var correction = Command.leaseCheckpoint([])
+        Command.stamp(&correction, second: member.second - 600, elapsed: 1)
+        try member.apply(correction)
+        try member.ship()
+        try member.backUp()
+        #expect(try member.store.timelineIDs().count == 1)
+    }
+}

@@ -1,0 +1,82 @@
+import MoonraftBase
+import MoonraftRaftCore
+import MoonraftStateMachine
+import Testing
+
+@testable import MoonraftReplica
+
+/// The times that leaders put into the log, and the compactions that follow from them.
+@Suite struct LogClockTests {
+    private func cluster(_ count: Int = 1, level: FeatureLevel = .newest) throws -> Cluster {
+        let cluster = try Cluster.led(count) { options in
+            options.replica.autoCompaction = .periodic(.seconds(20))
+            options.replica.maxFeatureLevel = level
+        }
+        for id in cluster.ids { cluster.clockErrors[id] = 0 }
+        try cluster.introduceAll()
+        try cluster.pass(ticks: 3)
+        try #require(try cluster.replica(1).machine.featureLevel == level)
+        return cluster
+    }
+
+    /// Writes one revision in each second, and returns the length of the history after each.
+    @discardableResult
+    private func write(seconds: Int, _ cluster: Cluster, by id: MemberID = 1) throws -> [Int64] {
+        try (0..<seconds).map { _ in
+            try cluster.pass(ticks: 10)
+            try cluster.put("k", by: id)
+            let store = try cluster.replica(id).machine.store
+            return store.currentRevision - store.compactRevision
+        }
+    }
+
+    private func candidates(at second: Int64, _ cluster: Cluster) throws -> [Int64] {
+        let machine = try cluster.replica(1).machine
+        return machine.times.points(at: second, current: machine.store.currentRevision).map(\.revision)
+    }
+
+    @Test(arguments: FeatureLevel.allCases) func aClockThatJumpsNeitherShortensNorStopsCompaction(level: FeatureLevel)
+        throws
+    {
+        let cluster = try cluster(level: level)
+        try write(seconds: 30, cluster)
+        for error: Int64 in [86_400, 0, -86_400, 0] {
+            cluster.clockErrors[1] = error
+            #expect(try write(seconds: 20, cluster).filter { !(20...44).contains($0) } == [])
+        }
+    }
+
+    @Test func restartsWithWrongClocksDoNotRestartTheWaitForACompaction() throws {
+        let cluster = try cluster()
+        try write(seconds: 19, cluster)
+        for error: Int64 in [0, 86_400, 0, -86_400, 0] {
+            cluster.crash(1)
+            cluster.clockErrors[1] = error
+            try cluster.start(1)
+            #expect(try write(seconds: 10, cluster).filter { !(20...44).contains($0) } == [])
+        }
+    }
+
+    @Test func anIdleLeaderRecordsThatItsClockWasCorrected() throws {
+        let cluster = try cluster()
+        try write(seconds: 2, cluster)
+        cluster.clockErrors[1] = 600
+        try write(seconds: 1, cluster)
+        let index = try cluster.replica(1).machine.appliedIndex
+        cluster.clockErrors[1] = 0
+        try cluster.pass(ticks: 50)
+        #expect(try cluster.replica(1).machine.appliedIndex == index + 1)
+        #expect(try candidates(at: cluster.trueSecond, cluster) == [4])
+    }
+
+    @Test func aNewLeaderWhoseClockIsBehindIsNoticedAfterAPause() throws {
+        let cluster = try cluster(3)
+        cluster.clockErrors[2] = -5
+        try write(seconds: 1, cluster)
+        try cluster.pass(ticks: 80)
+        let beforeTheWrite = cluster.trueSecond
+        try cluster.elect(2)
+        try write(seconds: 1, cluster, by: 2)
+        #expect(try candidates(at: beforeTheWrite, cluster) == [2, 3])
+    }
+}
