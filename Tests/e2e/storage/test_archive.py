@@ -359,6 +359,20 @@ def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):
     assert metric(server, "moonraft_backup_restorable_timestamp_seconds") <= stuck
 
 
+@pytest.mark.long
+def test_members_without_the_archive_report_the_window_and_the_proof_of_its_writer(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        for member in cluster.list():
+            member.flags = ["--backup.folder", str(member.directory / "archive"), *QUICK]
+        cluster.start().wait_leader().client.put(b"key")
+        written = time.time()
+
+        def times(name):
+            return {metric(member, "moonraft_backup_%s_timestamp_seconds" % name) for member in cluster.list()}
+        eventually(lambda: min(times("restorable")) > written and min(times("proven")) > 0, 30)
+        eventually(lambda: len(times("window_start")) == len(times("proven")) == 1, 30)
+
+
 # ---- Buckets ----
 
 def test_a_large_base_backup_goes_to_a_bucket_in_parts_with_credentials_that_rotate(start, bucket, tmp_path):
