@@ -384,7 +384,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography",
                 "MoonraftDisk", "MoonraftKVCodec", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads", "MoonraftWire",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTestScale", "MoonraftText", "MoonraftThreads", "MoonraftWire",
             ],
             path: "Tests/BackupTests"),
         .testTarget(

@@ -153,43 +153,6 @@ def test_a_restore_across_a_gap_names_the_last_good_point_and_leaves_no_data_dir
     assert "follow a gap" in backup("list", directory).stderr
 
 
-def test_a_restore_survives_that_a_running_cluster_merges_the_objects_it_has_listed(bucket, tmp_path, monkeypatch):
-    location = "s3://backups/merging"
-    for name, value in bucket.variables.items():
-        monkeypatch.setenv(name, value)
-    with Cluster(tmp_path, 3) as cluster:
-        # One writer, because a stand-in can leave an object that is never merged.
-        cluster.list()[0].flags = ["--backup.folder", location, "--backup.every-member", *QUICK]
-        client = cluster.start().wait_leader().client
-        await_revision(1, location)
-        for key in (b"a", b"b", b"c"):
-            revision = client.put(key, b"1").header.revision
-            await_revision(revision, location)
-
-        def merge(name):
-            # A member merges its small objects before they exceed 8 MiB.
-            for _ in range(9):
-                client.put(b"large", os.urandom(1 << 20))
-            eventually(lambda: not bucket.names(name), 60)
-        again = bucket.interrupt(lambda: restored(tmp_path / "again", location, "--to", revision), "merging/changes-", merge)
-        try:
-            assert everything(again.client()) == {b"a": b"1", b"b": b"1", b"c": b"1"}
-        finally:
-            again.stop()
-
-
-def test_a_restore_starts_again_when_its_base_backup_expires_in_the_bucket(start, bucket):
-    location = "s3://backups/expiring"
-    server = start(location, "--backup.interval", "1s", "--backup.keep", "1", env=bucket.variables)
-    await_revision(server.client().put(b"key", b"1").header.revision, location, variables=bucket.variables)
-
-    def expire(name):
-        eventually(lambda: not bucket.names(name), 60)
-        server.kill()
-    keys = bucket.interrupt(lambda: archived_keys("newest", location, variables=bucket.variables), "expiring/moonraft-", expire)
-    assert keys == {b"key": b"1"}
-
-
 def test_users_and_plugins_return_from_an_encrypted_archive_of_the_production_profile(tmp_path):
     directory, key = tmp_path / "archive", tmp_path / "key"
     flags = ["--backup.folder", directory, "--backup.recipients", age_key(key), *QUICK]
@@ -281,6 +244,7 @@ def test_an_undo_does_not_take_the_archive_of_another_cluster_unasked(start, tmp
         other.stop()
 
 
+@pytest.mark.long
 def test_a_cluster_on_an_old_copy_of_its_disk_begins_another_history(start, tmp_path):
     directory = tmp_path / "archive"
     server = start(directory)
@@ -402,6 +366,7 @@ def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
     assert uploads and all(headers["x-amz-security-token"] for headers in uploads)
 
 
+@pytest.mark.long
 def test_a_bucket_that_hangs_delays_no_write_and_a_gap_gets_a_new_base_backup(start, bucket):
     location, is_back = "s3://backups/gap", threading.Event()
     server = start(location, "--limits.memory", "64MiB", env=bucket.variables)
@@ -445,8 +410,9 @@ def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_ar
         assert "the last changes" not in leader.log_text()
 
 
-@pytest.mark.parametrize("rounds, points", [(1, 5), pytest.param(12, 100, marks=pytest.mark.long)])
-def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_members(tmp_path, bucket, monkeypatch, rounds, points):
+@pytest.mark.long
+def test_random_points_are_exact_after_kills_and_failures_and_the_loss_of_all_members(tmp_path, bucket, monkeypatch):
+    rounds, points = 12, 100
     location, key, chance = "s3://backups/faults-%d" % rounds, tmp_path / "key", random.Random(1)
     for name, value in bucket.variables.items():
         monkeypatch.setenv(name, value)

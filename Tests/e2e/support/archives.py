@@ -1,11 +1,9 @@
 """Archives of backups: an S3 server, keys of age, and the commands that read an archive."""
 
-import queue
 import subprocess
 import sys
 import threading
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -77,23 +75,6 @@ class Bucket:
     def names(self, prefix):
         pages = self.client.get_paginator("list_objects_v2").paginate(Bucket="backups", Prefix=prefix)
         return [item["Key"] for page in pages for item in page.get("Contents", [])]
-
-    def interrupt(self, command, prefix, action):
-        """Returns the result of the command. Its first download below the prefix waits for the action, which gets the object's name."""
-        asked, may_go_on = queue.Queue(), threading.Event()
-
-        def hold(method, path):
-            if method == "GET" and path.startswith("/backups/" + prefix):
-                asked.put(path.removeprefix("/backups/"))
-                may_go_on.wait()
-        self.fault = hold
-        with ThreadPoolExecutor() as pool:
-            result = pool.submit(command)
-            try:
-                action(asked.get(timeout=60))
-            finally:
-                may_go_on.set()
-            return result.result()
 
     def close(self):
         self.proxy.shutdown()

@@ -20,6 +20,7 @@ final class ChangeShipper {
 
     private let context: ArchiveContext
     private let wakeBases: () -> Void
+    private let runInBackground: (@escaping @Sendable () -> Void) -> Void
     private let workers: StoreWorkers
     private let calls: ReplicaCalls
     private var turn = ShippingTurn()
@@ -45,9 +46,15 @@ final class ChangeShipper {
     private var clock: ArchiveClock { context.clock }
     private var applied: LogIndex { node.status.appliedIndex.load(ordering: .relaxed) }
 
-    /// - Parameter wakeBases: called when the changes need a base backup, or room.
-    init(_ context: ArchiveContext, wakeBases: @escaping () -> Void) {
+    /// - Parameters:
+    ///   - wakeBases: called when the changes need a base backup, or room.
+    ///   - runInBackground: starts work for which the next changes must not wait.
+    init(
+        _ context: ArchiveContext, wakeBases: @escaping () -> Void,
+        runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { work in OwnedThread(name: "backup-io") { work() }.detach() }
+    ) {
         self.context = context
+        self.runInBackground = runInBackground
         self.wakeBases = wakeBases
         workers = context.makeWorkers()
         calls = ReplicaCalls(node: context.node)
@@ -226,11 +233,11 @@ final class ChangeShipper {
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
         let digest = try write(objects.map(\.frames), as: merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
-        OwnedThread(name: "backup-io") { [context, merged] in
+        runInBackground { [context, merged] in
             context.warnIfFails("merged objects stay in the archive until they expire") {
                 try Self.remove(names, replacedBy: merged, digest: digest, in: context.store)
             }
-        }.detach()
+        }
     }
 
     private static func remove(
