@@ -384,7 +384,8 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBackup", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography",
                 "MoonraftDisk", "MoonraftKVCodec", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTestScale", "MoonraftText", "MoonraftThreads", "MoonraftWire",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTestScale", "MoonraftText", "MoonraftThreads",
+                "MoonraftWire",
             ],
             path: "Tests/BackupTests"),
         .testTarget(

@@ -27,6 +27,17 @@ struct ArchiveReaderTests {
         #expect(try member.store.keys() == ["kept": "new"])
     }
 
+    /// The reader once took the backup before the gap, and advised giving up the later writes.
+    @Test func theFirstSecondOfAWindowAfterAGapIsRestored() throws {
+        let member = try ArchivingMember.withBase()
+        try member.archive("in the gap")
+        try member.backUp()
+        let second = member.second
+        for name in member.store.changes { try member.store.remove(name.text) }
+        try member.archive("later")
+        #expect(try member.store.keys(at: .time(second)) == ["in the gap": "1"])
+    }
+
     @Test func aPointAfterTheEndIsAnErrorThatNamesTheLastGoodPoint() throws {
         let member = try ArchivingMember.withBase()
         try member.archive("last")

@@ -69,6 +69,15 @@ struct ArchiveStatusTests {
         #expect(periods == [10...100, 10...20, nil, 5...50, 5...104])
     }
 
+    @Test(arguments: [0, 1]) func aWriterWhoseClockIsAheadDoesNotMakeAStalledArchiveLookFresh(excess: Int64) {
+        var period = RestorablePeriod()
+        let window = WindowAnnouncement(start: 5, end: 100 + BackupPlan.clockTolerance + excess, lastIndex: 8)
+        let reported = period.update(
+            writers: [WriterReport(window: window)], listed: WindowAnnouncement(start: 5, end: 50, lastIndex: 7),
+            committed: 9, now: .distantPast, wallTime: .seconds(100))
+        #expect(reported == (excess == 0 ? 5...100 : 5...50))
+    }
+
     @Test func aWindowTravelsBetweenTheLinesOfRelease06() {
         let (writer, other) = (SharedBackups(), SharedBackups())
         writer.send { other.received($0, from: 1, at: 100) }

@@ -83,19 +83,22 @@ struct ArchiveChecker {
         guard statistics.restorableTime > 0 else { return }
         let promised = version(before: statistics.restorableTime).revision
         let found = windows.last?.end.revision ?? 0
-        try require(promised <= found, "m\(member) reports r\(promised) as restorable, but the archive ends at r\(found)")
+        try require(
+            promised <= found, "m\(member) reports r\(promised) as restorable, but the archive ends at r\(found)")
     }
 
     func checkRecovery(_ statistics: BackupStatistics, of member: MemberID) throws {
         try checkStatus(statistics, of: member)
         try require(
-            !statistics.isFailing && statistics.restorableTime > newest.second, "m\(member) has not recovered: \(statistics)")
+            !statistics.isFailing && statistics.restorableTime > newest.second,
+            "m\(member) has not recovered: \(statistics)")
     }
 
     /// A base backup can hold writes that followed the choice of its name (docs/reference/known-issues.md).
     private func firstVersion(of window: Timeline.Window) throws -> Version {
         let base = window.bases[0]
-        let revision = try ReplayedState(base.text, in: archive, archive.reader(identities: identities).options).revision
+        let revision = try ReplayedState(base.text, in: archive, archive.reader(identities: identities).options)
+            .revision
         try require(revision >= base.revision, "\(base.text) ends at r\(revision)")
         return versions[Int(revision) - 1]
     }

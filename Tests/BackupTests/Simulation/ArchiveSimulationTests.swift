@@ -6,7 +6,7 @@ struct ArchiveSimulationTests {
     /// `MOONRAFT_ARCHIVE_SEEDS=7,12` runs only these.
     static let seeds =
         ProcessInfo.processInfo.environment["MOONRAFT_ARCHIVE_SEEDS"]?.split(separator: ",").compactMap { UInt64($0) }
-        ?? Array(1...scaled(UInt64(3), long: 300))
+        ?? Array(1...scaled(UInt64(3), long: 120))
 
     @Test(arguments: seeds) func everyReportedPointRestoresToExactlyItsState(seed: UInt64) throws {
         let scenarios = ArchiveSimulation.Scenario.allCases

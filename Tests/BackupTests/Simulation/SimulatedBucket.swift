@@ -37,7 +37,9 @@ final class SimulatedBucket: AWSTransport {
     }
 
     private func respond(to request: AWSClient.Request) throws -> AWSClient.Response {
-        if let prefix = request.query["prefix"] { return try page(of: prefix, after: request.query["continuation-token"]) }
+        if let prefix = request.query["prefix"] {
+            return try page(of: prefix, after: request.query["continuation-token"])
+        }
         let name = String(request.url.split(separator: "/").last ?? "")
         let isMultipart = request.query["uploadId"] != nil
         switch (request.method, isMultipart) {

@@ -206,7 +206,11 @@ package struct ArchiveReader {
             // Users and leases change without a new revision, so a backup with that very revision may be too late.
             case .revision(let revision):
                 base.revision < revision || (base.revision == revision && windowStarts.contains(base))
-            case .time(let time): time.follows(revision: base.revision, time: base.time)
+            // After a gap, only this backup holds the idle seconds before it was made.
+            case .time(let time):
+                time.follows(
+                    revision: base.revision,
+                    time: windowStarts.contains(base) ? base.revisionTime ?? base.time : base.time)
             }
         }
         // If the cluster was idle, a later backup holds the point too.

@@ -51,7 +51,9 @@ final class ChangeShipper {
     ///   - runInBackground: starts work for which the next changes must not wait.
     init(
         _ context: ArchiveContext, wakeBases: @escaping () -> Void,
-        runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { work in OwnedThread(name: "backup-io") { work() }.detach() }
+        runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { work in
+            OwnedThread(name: "backup-io") { work() }.detach()
+        }
     ) {
         self.context = context
         self.runInBackground = runInBackground

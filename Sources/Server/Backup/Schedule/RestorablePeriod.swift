@@ -22,7 +22,9 @@ struct RestorablePeriod {
             lag.note(index, applied: committed, now: now)
             if let time = lag.caughtUpAt, time != complete?.at { complete = (index, time) }
         }
-        var end = min(window.end, wallTime.wholeSeconds)
+        // A writer whose clock is ahead would make a stalled archive look fresh.
+        let isAhead = window.end > wallTime.wholeSeconds + BackupPlan.clockTolerance
+        var end = min(isAhead ? listed.end : window.end, wallTime.wholeSeconds)
         if let complete, complete.index <= max(window.lastIndex, index ?? 0) {
             end = max(end, (wallTime - (now - complete.at)).wholeSeconds)
         }
