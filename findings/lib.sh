@@ -66,6 +66,31 @@ enable_auth() {
     } >/dev/null
 }
 
+# free_port: one on which nothing listens.
+free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+
+# start_s3 PORT COMMAND...: runs an S3 server in $work, and creates the bucket "bucket". Its key and secret are "findings".
+start_s3() {
+    bucket=http://127.0.0.1:$1/bucket
+    shift
+    mkdir "$work/data"
+    (cd "$work" && exec env -i PATH="$PATH" HOME="$work" "$@") >"$work/s3.log" 2>&1 &
+    pids="$! $pids"
+    for _ in $(seq 120); do s3 PUT "" >/dev/null 2>&1 && return; sleep 0.5; done
+    echo "the S3 server does not start"; exit 1
+}
+
+# s3 METHOD PATH [FLAG OF CURL...]: a signed request to that bucket. A query must be sorted and encoded.
+s3() {
+    method=$1 path=$2
+    shift 2
+    curl --silent --show-error --fail --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --user findings:findings \
+        -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -H 'Content-Type: application/octet-stream' -X "$method" "$@" "$bucket$path"
+}
+
+# element NAME: the texts of these XML elements in the input, on one line.
+element() { grep -o "<$1>[^<]*" | cut -d '>' -f 2 | xargs; }
+
 # page URL: its content.
 page() { python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode(), end="")' "$1"; }
 

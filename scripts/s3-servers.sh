@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-packages=(minio-server==2025.01.20.14.49.07 seaweedfs==4.18 rclone=1.73)
+packages=(minio-server==2025.01.20.14.49.07 seaweedfs==4.18 rclone==1.73.3)
 prefix="$PWD/.build-s3-servers"
 # Several workers of the tests may call this at once.
 exec 9>"$prefix.lock"

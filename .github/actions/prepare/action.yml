@@ -8,6 +8,6 @@ runs:
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends make python3 python3-venv curl ca-certificates bzip2 gnupg
       shell: bash
-    # Helm and actionlint come from conda-forge.
+    # Helm, actionlint and the S3 servers come from conda-forge.
     - uses: mamba-org/setup-micromamba@v2
       with: {init-shell: none}
