@@ -116,6 +116,7 @@ import Testing
         (.failure(403, "AccessDenied", "Access Denied because object protected by object lock."), .locked),
         (.failure(400, "InvalidRequest", "Object is WORM protected and cannot be overwritten"), .locked),
         (.failure(403, "AccessDenied", "Access Denied"), .other),
+        (.failure(403, "AccessDenied", "not authorized on resource arn:aws:s3:::object-lock/a"), .other),
     ])
     func aLockIsToldFromAMissingPermission(response: AWSClient.Response, kind: ArchiveError.Kind) {
         server.willSend(response)

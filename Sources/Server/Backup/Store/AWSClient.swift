@@ -56,8 +56,10 @@ struct AWSClient: Sendable {
 
         /// Whether a retention rule protects the object. Servers have no common code for this.
         var isLocked: Bool {
-            let words = problem.lowercased().filter(\.isLetter)
-            return ["objectlock", "wormprotected", "retentionpolicy"].contains { words.firstRange(of: $0) != nil }
+            if ["ObjectLocked", "ObjectLockedByBucketPolicy", "RetentionPolicyNotMet"].contains(code) { return true }
+            // The spaces matter: a message may quote the name of the bucket.
+            let words = problem.lowercased()
+            return ["object lock", "worm protected"].contains { words.firstRange(of: $0) != nil }
         }
 
         /// The texts of the XML elements, by their names; empty if the body is not XML.
