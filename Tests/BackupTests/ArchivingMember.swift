@@ -19,6 +19,7 @@ final class ArchivingMember {
         let second = Atomic(secondsSince1970() + 86_400)
         let events = Mutex<[NodeLogEvent]>([])
         let peer = Mutex<ChangesAnnouncement?>(nil)
+        let clockOffsets = Mutex<[Int64]>([])
         let response = Mutex<Result<AppliedProposal, NodeError>?>(nil)
 
         func deliver(_ responses: [PendingResponse]) {
@@ -38,7 +39,8 @@ final class ArchivingMember {
             let archived: [MemberID: ChangesAnnouncement] = peer.withLock { $0.map { [1: $0] } } ?? [:]
             return BackupView(
                 member: node.memberID, leader: node.memberID, voters: [node.memberID] + archived.keys,
-                reachable: Set(archived.keys), peerInfo: node.peerInfo, archived: archived)
+                reachable: Set(archived.keys), peerInfo: node.peerInfo, archived: archived,
+                clockOffsets: clockOffsets.withLock { $0 })
         }
     }
 
@@ -192,6 +194,9 @@ final class ArchivingMember {
 
     /// Sets how far a member of a better rank has archived; nil if there is no such member.
     func hear(_ announcement: ChangesAnnouncement?) { surroundings.peer.withLock { $0 = announcement } }
+
+    /// Sets how many seconds the clocks of other members are ahead.
+    func measure(clockOffsets: [Int64]) { surroundings.clockOffsets.withLock { $0 = clockOffsets } }
 
     // MARK: Observing
 

@@ -95,7 +95,69 @@ struct RetentionTests {
         #expect(try member.store.keys() == ["key": "2"])
     }
 
+    @Test(arguments: [false, true]) func aBackupThatIsServedLateStaysAndIsProvenSoon(isEncrypted: Bool) throws {
+        let member = try member(backups: 2, isEncrypted: isEncrypted)
+        for _ in 0..<3 {
+            member.store.quirks.readError = ArchiveError(missing: "the new object")
+            try member.backUp()
+            let all = member.store.bases
+            member.store.quirks.readError = nil
+            member.pass(seconds: 10)
+            try member.backUpIfDue()
+            #expect(all.count == 3 && member.store.bases == all.suffix(2))
+            #expect(try member.statistics.provenTime == member.second && !member.statistics.isFailing)
+        }
+    }
+
+    @Test func damagedChangesAreNotRestorableAndAreWrittenAgain() throws {
+        let member = try ArchivingMember.withBase()
+        let before = member.second
+        member.store.quirks.damaged = ChangesName.prefix
+        try member.archive("key")
+        try member.ship()
+        #expect(try member.statistics.isFailing && member.statistics.restorableTime == before)
+        member.store.quirks.damaged = nil
+        try member.ship()
+        #expect(try member.store.keys() == ["key": "1"] && !member.statistics.isFailing)
+    }
+
+    @Test func readsThatFailDoNotDelayEveryUpload() throws {
+        let member = try ArchivingMember.withBase()
+        let reads = member.store.callCounts.reads
+        member.store.quirks.readError = ArchiveError("timeout", kind: .unavailable)
+        for _ in 0..<3 { try member.archive("key") }
+        #expect(try member.store.callCounts.reads == reads + 1 && member.statistics.restorableTime == member.second)
+        member.pass(seconds: UploadConfirmation.readPause.wholeSeconds)
+        try member.archive("key")
+        #expect(member.store.callCounts.reads == reads + 2)
+    }
+
+    @Test func aRestoreSkipsADamagedBackupOnlyIfChangesLeadPastIt() throws {
+        let member = try member(backups: 2)
+        let revision = try member.archive("key", "2")
+        member.store.objects[member.store.bases[1].text]?.removeLast()
+        #expect(throws: ArchiveError.self, "a check must fail") { try member.store.keys() }
+
+        var skipped = 0
+        var options = member.store.reader().options
+        options.onSkippedBase = { _ in skipped += 1 }
+        let reader = ArchiveReader(member.store, options)
+        #expect(try reader.restore(to: .newest) { _ in }.revision == revision)
+        member.store.quirks.unlisted = ChangesName.prefix
+        #expect(throws: ArchiveError.self) { try reader.restore(to: .newest) { _ in } }
+        #expect(skipped == 1)
+    }
+
     // MARK: Expiry
+
+    @Test(arguments: zip([[-86_400, -86_400], [-86_400], [-86_400, 0]] as [[Int64]], [4, 4, 2]))
+    func aClockThatIsAheadOfTheOthersDeletesNothingEarly(offsets: [Int64], remaining: Int) throws {
+        let member = try member(backups: 3, retentionHours: 10)
+        member.pass(seconds: 86_400)
+        member.measure(clockOffsets: offsets)
+        try member.backUpIfDue()
+        #expect(member.store.bases.count == remaining)
+    }
 
     @Test func backupsExpireWhileUploadsFailButTheLastOnesStay() throws {
         let member = try member(backups: 5, retentionHours: 10)

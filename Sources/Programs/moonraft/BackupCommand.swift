@@ -56,11 +56,11 @@ struct ArchiveOptions: ParsableArguments {
     var arguments: [String] = []
 
     /// - Parameter makesDataDirectory: the temporary database then goes beside that directory, so that it need not be copied.
-    func open(_ reading: ReadingOptions? = nil, steps: ProgressSteps? = nil, makesDataDirectory: Bool = false) throws
-        -> (
-            reader: ArchiveReader, location: String, settings: NodeConfiguration
-        )
-    {
+    /// - Parameter skipsDamagedBases: for a command that needs the data. One that checks the archive must fail instead.
+    func open(
+        _ reading: ReadingOptions? = nil, steps: ProgressSteps? = nil, makesDataDirectory: Bool = false,
+        skipsDamagedBases: Bool = false
+    ) throws -> (reader: ArchiveReader, location: String, settings: NodeConfiguration) {
         let flags = try file.flags(arguments, takesOperands: true)
         let settings = try LoadedConfiguration(flags).configuration
         var location = ArchiveLocation(settings)
@@ -73,6 +73,7 @@ struct ArchiveOptions: ParsableArguments {
         options.progress = steps?.move
         options.retries.maxWait = wait.value
         options.retries.onWait = { warn("waiting for the archive: \($0)") }
+        if skipsDamagedBases { options.onSkippedBase = { warn("warning: starting from an older base backup: \($0)") } }
         let beside = URL(fileURLWithPath: options.node.dataDirectory).standardized.deletingLastPathComponent().path
         options.scratchParent = reading?.scratchDir ?? (makesDataDirectory && access(beside, W_OK) == 0 ? beside : nil)
         options.identities = try reading?.identities() ?? []
@@ -230,7 +231,8 @@ struct BackupRestoreCommand: ParsableCommand {
     func run() throws {
         let point = try reading.point()
         let steps = ProgressSteps()
-        let (reader, location, settings) = try archive.open(reading, steps: steps, makesDataDirectory: output == nil)
+        let (reader, location, settings) = try archive.open(
+            reading, steps: steps, makesDataDirectory: output == nil, skipsDamagedBases: true)
         try check(settings)
         var reached = ""
         let state = try steps.run { try reader.restore(to: point) { reached = $0.description } }
@@ -285,7 +287,8 @@ struct BackupKeysCommand: ParsableCommand {
         guard let prefix = Base64.decode(prefix.utf8) else {
             throw ConfigurationError(message: "--prefix is not Base64")
         }
-        try archive.open(reading).reader.restore(to: try reading.point(), onlyKeys: true) { state in
+        let reader = try archive.open(reading, skipsDamagedBases: true).reader
+        try reader.restore(to: try reading.point(), onlyKeys: true) { state in
             try state.keys(withPrefix: prefix, matching: KeyPatterns(match)) { bytes in
                 var rest = bytes[...]
                 while !rest.isEmpty {

@@ -98,11 +98,13 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     /// What this member knows about its cluster now.
     var backupView: BackupView {
-        BackupView(
+        let active = counters.filter { $0[.isActive] != 0 }
+        return BackupView(
             member: node.memberID, leader: MemberID(node.status.leader.load(ordering: .relaxed)),
             voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
-            reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)),
-            peerInfo: peerInfo.withLock { $0 }, reported: backups.news, archived: backups.archived)
+            reachable: Set(active.map(\.id)),
+            peerInfo: peerInfo.withLock { $0 }, reported: backups.news, archived: backups.archived,
+            clockOffsets: active.map { Int64($0.clockOffsetSeconds) })
     }
 
     private var current: PeerTransport? { transport.withLock { $0 } }

@@ -20,6 +20,8 @@ package struct ArchiveReader {
         package var node = NodeOptions()
         package var progress: BackupFile.Progress?
         package var retries = RetryPolicy()
+        /// If set, a damaged base backup is reported here and skipped, provided that an older one leads to the same points.
+        package var onSkippedBase: ((ArchiveError) -> Void)?
         package var fatal: FatalHandler
 
         package init(fatal: @escaping FatalHandler) { self.fatal = fatal }
@@ -42,6 +44,11 @@ package struct ArchiveReader {
             case .index(let index): machine.appliedIndex >= index
             }
         }
+    }
+
+    /// A damaged base backup that its window does not need.
+    private struct SkippedBase: Error {
+        let name: String
     }
 
     /// An object can disappear when a member merges it. The archive is then listed again, this often in a row at most.
@@ -122,8 +129,16 @@ package struct ArchiveReader {
     {
         if file != nil { return try restore(to: point, in: nil, onlyKeys: onlyKeys, body) }
         // No object is downloaded after the call of `body`, so a restart never repeats that call.
-        return try restartingAfterExpiry(onlyTimeline()) {
-            try restore(to: point, in: $0, onlyKeys: onlyKeys, body)
+        return try restartingAfterExpiry(onlyTimeline()) { listed in
+            var bases = listed.bases
+            while true {
+                do {
+                    let timeline = Timeline(id: listed.id, bases: bases, changes: listed.changes)
+                    return try restore(to: point, in: timeline, onlyKeys: onlyKeys, body)
+                } catch let skipped as SkippedBase {
+                    bases.removeAll { $0.text == skipped.name }
+                }
+            }
         }
     }
 
@@ -217,7 +232,7 @@ package struct ArchiveReader {
         let names =
             file.map { [$0] } ?? (fitting.isEmpty ? bases.prefix(1).map(\.text) : fitting.reversed().map(\.text))
         for name in names {
-            let state = try ReplayedState(name, in: store, options)
+            let state = try loadBase(name, in: timeline)
             let machine = state.machine
             var revision: Int64?
             switch goal {
@@ -238,6 +253,19 @@ package struct ArchiveReader {
             }
         }
         throw ArchiveError("there is no base backup in \(store.location)")
+    }
+
+    private func loadBase(_ name: String, in timeline: Timeline?) throws -> ReplayedState {
+        do {
+            return try ReplayedState(name, in: store, options)
+        } catch let error as ArchiveError where error.kind == .damaged {
+            let redundant = timeline?.windows.flatMap { $0.bases.dropFirst() } ?? []
+            guard let report = options.onSkippedBase, redundant.contains(where: { $0.text == name }) else {
+                throw error
+            }
+            report(error)
+            throw SkippedBase(name: name)
+        }
     }
 
     /// Throws unless the end of the changes is the point that was asked for.

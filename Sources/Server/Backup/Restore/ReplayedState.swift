@@ -46,7 +46,7 @@ package final class ReplayedState {
         do {
             backend = try Self.open(path, in: scratch, options)
         } catch let error as SnapshotError {
-            throw ArchiveError(error.description.replacing(path, with: "\(store.location)/\(name)"))
+            throw ArchiveError(error.description.replacing(path, with: "\(store.location)/\(name)"), kind: .damaged)
         }
         reader = try LMDBRecordReader(backend, fatal: options.fatal)
         var configuration = StateMachineConfiguration()

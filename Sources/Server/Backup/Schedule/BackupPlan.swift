@@ -172,7 +172,9 @@ package struct BackupPlan: Sendable {
     /// A backup is needed until the next one is old enough too. A time in the future says nothing about an age.
     private func unneeded(forLast seconds: Int64, before newest: BackupName, at now: Int64) -> [BackupName] {
         let all = older(than: newest) + [newest]
-        let old = all.prefix { $0.time <= now - seconds || $0.time > now }
+        // Without a retention, `keep` protects the backups from a clock that is ahead.
+        let cutoff = now - seconds - (options.retentionSeconds > 0 ? view.clockLead : 0)
+        let old = all.prefix { $0.time <= cutoff || $0.time > now }
         return Array(all.prefix(old.lastIndex { $0.time <= now } ?? 0))
     }
 

@@ -20,10 +20,14 @@ package struct BackupView: Sendable {
     package var reported: [BackupAnnouncement]
     /// The last entries that the other members have archived.
     package var archived: [MemberID: ChangesAnnouncement]
+    /// How many seconds this member's clock is ahead of the median of the members' clocks. Of two, the earlier one counts.
+    let clockLead: Int64
 
+    /// - Parameter clockOffsets: how many seconds the clock of each reachable member is ahead of this one's.
     package init(
         member: MemberID, leader: MemberID, voters: [MemberID], reachable: Set<MemberID>, peerInfo: PeerInfo,
-        reported: [BackupAnnouncement] = [], archived: [MemberID: ChangesAnnouncement] = [:]
+        reported: [BackupAnnouncement] = [], archived: [MemberID: ChangesAnnouncement] = [:],
+        clockOffsets: [Int64] = []
     ) {
         self.member = member
         self.leader = leader
@@ -31,6 +35,7 @@ package struct BackupView: Sendable {
         self.reachable = reachable
         self.reported = reported
         self.archived = archived
+        clockLead = max(0, -(clockOffsets + [0]).sorted()[clockOffsets.count / 2])
         writer = Self.number(peerInfo.incarnation)
         // A cluster below feature level 0.6 has no id for its lineage.
         let id = peerInfo.lineage?.identity.id ?? 0

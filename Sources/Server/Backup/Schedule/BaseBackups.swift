@@ -21,6 +21,8 @@ final class BaseBackups {
     private var backoff: Backoff
     /// A store that loses or damages what it accepts must not get one copy of the database after another.
     private var repairs: Backoff
+    /// The last upload, if its check has failed. The store may only have been late.
+    private var unchecked: BackupName?
     private var retryAt = Instant.distantPast
     private var restedAt = Instant.distantPast
 
@@ -117,7 +119,7 @@ final class BaseBackups {
 
     /// Makes up for a proof that a restart or an outage has prevented.
     private func proveNewest(of plan: BackupPlan, at now: Int64) throws {
-        guard let newest = plan.newest(at: now), proofs.isUntried(newest) else { return }
+        guard let newest = plan.newest(at: now), newest == unchecked || proofs.isUntried(newest) else { return }
         do {
             guard try proofs.prove(newest) else { return }
         } catch {
@@ -125,6 +127,7 @@ final class BaseBackups {
             _ = try? survey()
             throw error
         }
+        if unchecked.take() == newest { repairs.reset() }
         if plan.expired(before: newest, at: now).isEmpty { return }
         if let checked = try context.scanForWriting(on: workers) { retention.expireIfDue(checked) }
     }
@@ -195,6 +198,7 @@ final class BaseBackups {
             guard plan.lists(name) else { throw ArchiveError(unlisted: name.text, in: context.store) }
             return plan
         } catch {
+            unchecked = name
             retryAt = clock.now() + repairs.next()
             throw error
         }

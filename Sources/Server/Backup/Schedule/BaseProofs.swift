@@ -14,7 +14,7 @@ final class BaseProofs {
 
     /// Whether only a new base backup can lead to a proof.
     var needsNewBackup: Bool {
-        guard let last, last.result == .damaged || last.result == .lacksChecksum else { return false }
+        guard let last, [.damaged, .missing, .lacksChecksum].contains(last.result) else { return false }
         return context.statistics.withLock { $0.lastTime <= last.name.time }
     }
 
@@ -41,6 +41,10 @@ final class BaseProofs {
                 try job.proceed()
             }
         }
+        if isNew, result == .missing || result == .lacksChecksum {
+            throw ArchiveError(
+                "\(context.store.location) has accepted \(name.text) but does not serve it yet", kind: .unavailable)
+        }
         last = (name, result, now)
         context.progress.withLock { _ = $0.damaged.remove(name.text) }
         switch result {
@@ -52,6 +56,9 @@ final class BaseProofs {
         case .denied(let reason):
             context.statistics.withLock { $0.isReadDenied = true }
             context.node.report(.note(.warning, "a backup cannot be read back, so no older one is deleted: \(reason)"))
+        case .missing:
+            context.progress.withLock { _ = $0.damaged.insert(name.text) }
+            throw ArchiveError("\(context.store.location) lists \(name.text) but does not serve it")
         case .damaged:
             context.progress.withLock { _ = $0.damaged.insert(name.text) }
             // A restore would choose it before the intact ones.

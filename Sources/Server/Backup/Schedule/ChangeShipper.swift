@@ -13,6 +13,8 @@ final class ChangeShipper {
     /// Small objects are replaced by one when there are this many, or when they have this size together.
     private static let maxSmallObjects = 300
     private static let maxSmallBytes = 8 << 20
+    /// The download of a larger object would delay the next changes.
+    private static let maxReadBackBytes = 1 << 20
     /// An upload reports its progress after so many bytes.
     private static let chunkBytes = 1 << 20
     /// How often a member looks whether it is its turn.
@@ -163,7 +165,9 @@ final class ChangeShipper {
             isEncrypted: !context.options.recipients.isEmpty)
         let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
         if small.reduce(frames.count, { $0 + $1.frames.count }) > Self.maxSmallBytes { try merge() }
-        try write([frames], as: name)
+        let digest = try write([frames], as: name)
+        if frames.count <= Self.maxReadBackBytes { try confirmation.readBack(name, expecting: digest, on: workers) }
+        confirmation.expect(name)
         self.end?.index = last.index
         context.statistics.withLock { $0.changeBytes += UInt64(frames.count) }
         if context.progress.withLock({ $0.needsBase }) { wakeBases() }
@@ -207,10 +211,9 @@ final class ChangeShipper {
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
     ///
     /// - Returns: the SHA-256 of the object.
-    @discardableResult
     private func write(_ parts: [[UInt8]], as name: ChangesName) throws -> [UInt8] {
         let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
-        let digest = try workers.run { [context] job in
+        return try workers.run { [context] job in
             try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
             return try context.store.write(name.text, for: context.options.recipients) { append in
                 for part in parts {
@@ -221,8 +224,6 @@ final class ChangeShipper {
                 }
             }
         }
-        confirmation.expect(name)
-        return digest
     }
 
     /// Replaces the small objects by one. If that fails, they stay as they are until they expire.
@@ -234,6 +235,7 @@ final class ChangeShipper {
         if context.progress.withLock({ $0.hasReplaced(first.timelineID) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
         let digest = try write(objects.map(\.frames), as: merged)
+        confirmation.expect(merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
         runInBackground { [context, merged] in
             context.warnIfFails("merged objects stay in the archive until they expire") {
@@ -245,7 +247,7 @@ final class ChangeShipper {
     private static func remove(
         _ names: [ChangesName], replacedBy merged: ChangesName, digest: [UInt8], in store: any ObjectStore
     ) throws {
-        if try store.readBack(merged, expecting: digest) == .damaged {
+        if try [.damaged, .missing].contains(store.readBack(merged, expecting: digest)) {
             // A restore would prefer it to the small objects.
             try store.remove(merged.text)
             throw ArchiveError("\(store.location)/\(merged.text) differed from what was written")

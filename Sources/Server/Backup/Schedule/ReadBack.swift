@@ -4,8 +4,10 @@ import MoonraftCryptography
 /// What a member finds when it reads an object that it may be unable to decrypt.
 enum ReadBack: Equatable {
     case intact
-    /// The object is missing, or differs from what was written.
+    /// The object differs from what was written.
     case damaged
+    /// Some stores serve an object only a moment after its upload.
+    case missing
     /// There is nothing to compare it with. Release 0.6 stored no checksums of encrypted backups.
     case lacksChecksum
     /// The store does not let this member read, and a retry will not change that.
@@ -75,6 +77,6 @@ private func classifyingErrors(_ read: () throws -> ReadBack) throws -> ReadBack
     do {
         return try read()
     } catch let error as ArchiveError where error.kind != .unavailable {
-        return error.isMissingObject ? .damaged : .denied(reason: error.description)
+        return error.isMissingObject ? .missing : .denied(reason: error.description)
     }
 }

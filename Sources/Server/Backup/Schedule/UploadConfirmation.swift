@@ -1,12 +1,14 @@
 import MoonraftBase
 
-/// Looks for this member's recent changes in the store's list. Confined to the thread `archive`.
+/// Reads this member's recent changes back, and looks for them in the store's list. Confined to the thread `archive`.
 struct UploadConfirmation {
     /// A list costs as much as an upload, so one list confirms several.
     private static let meteredPause = Duration.seconds(5)
     private static let freePause = Duration.milliseconds(500)
     /// How long a list may lag behind an upload before that is a failure.
     static let patience = Duration.seconds(5)
+    /// After a read without a result. Reads that hang must not delay every upload.
+    static let readPause = Duration.seconds(300)
 
     private let context: ArchiveContext
     /// The uploads that no list has shown yet. The common prefix of their names keeps the list short.
@@ -15,8 +17,22 @@ struct UploadConfirmation {
     private var stalledSince: Instant?
     private var newestListed: ChangesName?
     private var due = Instant.distantPast
+    private var readsResumeAt = Instant.distantPast
 
     init(_ context: ArchiveContext) { self.context = context }
+
+    /// Deletes a new object and throws if the store returns other bytes for it. An object that cannot be read passes.
+    mutating func readBack(_ name: ChangesName, expecting digest: [UInt8], on workers: StoreWorkers) throws {
+        guard context.clock.now() >= readsResumeAt else { return }
+        let store = context.store
+        let result = try? workers.run { _ in try store.readBack(name, expecting: digest) }
+        if result == .damaged {
+            // If it stays, a restore prefers its successor, which begins with the same entry and leads further.
+            try? workers.run { _ in try store.remove(name.text) }
+            throw ArchiveError("\(store.location)/\(name.text) differed from what was written")
+        }
+        if result != .intact { readsResumeAt = context.clock.now() + Self.readPause }
+    }
 
     mutating func expect(_ name: ChangesName) {
         let common = zip(pending?.prefix ?? name.text, name.text).prefix { $0 == $1 }.map(\.0)
