@@ -153,6 +153,16 @@ def test_a_drill_runs_on_a_schedule_and_the_members_do_not_get_its_key(place, lo
     assert "age-key" not in json.dumps(objects["StatefulSet", "moonraft"])
 
 
+def test_a_drill_and_a_restore_get_the_certificate_authority_of_the_bucket():
+    authority, mount = {"name": "ca", "configMap": {"name": "ca"}}, {"name": "ca", "mountPath": "/ca"}
+    objects = render(backup={"enabled": True, "s3": {"url": "s3://b/p"}, "drill": {"schedule": "@daily"}}, restore={"to": "newest"},
+                     extraVolumes=[authority, {"name": "audit", "persistentVolumeClaim": {"claimName": "audit"}}],
+                     extraVolumeMounts=[mount, {"name": "audit", "mountPath": "/audit"}])
+    for job in objects["CronJob", "moonraft-drill"]["spec"]["jobTemplate"], objects["Job", "moonraft-restore"]:
+        pod = job["spec"]["template"]["spec"]
+        assert pod["volumes"][1:] == [authority] and pod["containers"][0]["volumeMounts"][1:] == [mount]
+
+
 def test_a_restored_cluster_can_be_allowed_into_the_old_archive():
     assert configuration(backup={"enabled": True, "allowCluster": "1234"})["backup"]["allow-cluster"] == "1234"
 

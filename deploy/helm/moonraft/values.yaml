@@ -201,7 +201,8 @@ priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
 
-# These apply to the members, for example to give a plugin a secret.
+# These apply to the members, for example to give a plugin a secret. A drill and a restore get the variables too, and the
+# volumes of the kinds secret, configMap and projected.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -29,6 +29,20 @@ securityContext:
     drop: [ALL]
 {{- end -}}
 
+{{/*
+The extra volumes or mounts that a Job shares with the members, because `extraEnv` can name their files, such as the certificate
+authority of a bucket. Other volumes may be bound to one node. Takes the root context and one of the two lists.
+*/}}
+{{- define "moonraft.jobExtras" -}}
+{{- range $item := last . }}
+{{- range (first $).Values.extraVolumes }}
+{{- if and (eq .name $item.name) (or .secret .configMap .projected) }}
+- {{ toJson $item }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{/* The metadata of a Job's pod. Takes the root context and the name of the component. */}}
 {{- define "moonraft.jobMetadata" -}}
 {{- $root := first . -}}

@@ -72,6 +72,7 @@ spec:
                 {{- if $drill.identitySecret }}
                 - {name: identity, mountPath: /etc/moonraft-identity, readOnly: true}
                 {{- end }}
+                {{- include "moonraft.jobExtras" (list . .Values.extraVolumeMounts) | indent 16 }}
           volumes:
             - name: scratch
               emptyDir: {}
@@ -87,4 +88,5 @@ spec:
             - name: identity
               secret: {secretName: {{ quote . }}}
             {{- end }}
+            {{- include "moonraft.jobExtras" (list . .Values.extraVolumes) | indent 12 }}
 {{- end }}

@@ -89,6 +89,7 @@ spec:
             {{- if $restore.identitySecret }}
             - {name: identity, mountPath: /etc/moonraft-identity, readOnly: true}
             {{- end }}
+            {{- include "moonraft.jobExtras" (list . .Values.extraVolumeMounts) | indent 12 }}
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-{{ $name }}-0}
@@ -104,4 +105,5 @@ spec:
         - name: identity
           secret: {secretName: {{ quote . }}}
         {{- end }}
+        {{- include "moonraft.jobExtras" (list . .Values.extraVolumes) | indent 8 }}
 {{- end }}
