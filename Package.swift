@@ -427,9 +427,9 @@ let package = Package(
         .testTarget(
             name: "MoonctlTests",
             dependencies: [
-                "Moonraft", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftGoText",
-                "MoonraftKVCodec", "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine", "MoonraftTOML",
-                "MoonraftText", "MoonraftWire", "moonctl", argumentParser, nioPosix, protobuf,
+                "Moonraft", "MoonraftAdminWire", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
+                "MoonraftGoText", "MoonraftKVCodec", "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine",
+                "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl", argumentParser, nioPosix, protobuf,
             ],
             path: "Tests/MoonctlTests"),
         .testTarget(

@@ -7,10 +7,12 @@ import Testing
 
 /// Restores to a time after the leader's clock was wrong.
 struct ClockStepTests {
-    /// Writes "before", "wrong", "after" and "last", ten seconds apart, and archives them in one object. The clock is off for "wrong".
+    /// Writes "before", "wrong", "after" and "last", ten seconds apart, and archives them in one object. The clock is off for `wrongKeys`.
     ///
     /// - Returns: the true second of "wrong", which is revision 3.
-    private func archive(error: Int64, level: FeatureLevel) throws -> (ArchivingMember, Int64) {
+    private func archive(error: Int64, level: FeatureLevel, wrongKeys: Set<String> = ["wrong"]) throws -> (
+        ArchivingMember, Int64
+    ) {
         let member = try ArchivingMember { $0.nodeOptions.replica.maxFeatureLevel = level }
         try waitFor { try member.featureLevel == level }
         try member.ship()
@@ -22,7 +24,8 @@ struct ClockStepTests {
             writer.string(1, key)
             var entry = Command.encode(kind: .put, body: writer.bytes)
             Command.stamp(
-                &entry, second: member.second + (key == "wrong" ? error : 0), elapsed: level >= .version07 ? 10 : nil)
+                &entry, second: member.second + (wrongKeys.contains(key) ? error : 0),
+                elapsed: level >= .version07 ? 10 : nil)
             try member.apply(entry)
         }
         try member.ship()
@@ -45,6 +48,16 @@ struct ClockStepTests {
         try member.backUp()
         let failure = member.store.failure(at: .time(second + distance))
         #expect(failure.contains("can mean \(candidates);"))
+    }
+
+    @Test func aClockThatIsAheadUntilTheEndHidesNoWrites() throws {
+        let (member, second) = try archive(error: 600, level: .version07, wrongKeys: ["wrong", "after", "last"])
+        var options = member.store.reader().options
+        options.wallClock = { second + 100 }
+        let reader = ArchiveReader(member.store, options)
+        let error = #expect(throws: ArchiveError.self) { try reader.restore(to: .time(second + 15)) { _ in } }
+        #expect(error?.description.contains("r2 or r4") == true)
+        try reader.restore(to: .time(second - 5)) { #expect($0.revision == 2) }
     }
 
     @Test func aCorrectedClockIsNoRollback() throws {

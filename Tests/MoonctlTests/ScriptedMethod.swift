@@ -1,3 +1,4 @@
+import MoonraftAdminWire
 import MoonraftKVCodec
 import MoonraftWire
 import SwiftProtobuf
@@ -36,6 +37,7 @@ struct ScriptedMethod: Sendable {
 
     static let all: [ScriptedMethod] = [
         Self(stepsAt: "moonraftpb.Migration/Import"),
+        Self("moonraftpb.Inspection/History", Moonraftpb_HistoryRequest.self, Moonraftpb_HistoryResponse.self),
         Self("etcdserverpb.KV/Range", Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self),
         Self("etcdserverpb.KV/Put", Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self),
         Self(

@@ -42,6 +42,15 @@ import Testing
         #expect(transactions().isEmpty)
     }
 
+    // MARK: Times
+
+    @Test(arguments: [19, 20]) func aLeaderWhoseClockIsStillAheadDoesNotWidenTheUndo(futureRevision: Int) throws {
+        server.on("History", "\(header) point { revision: 5 }", "\(header) point { revision: \(futureRevision) }")
+        let outcome = try console.run("undo '' --to 1m --yes")
+        let isAhead = futureRevision < 20
+        #expect(outcome.err.contains("from r5 to r20") == isAhead && transactions().isEmpty == isAhead)
+    }
+
     // MARK: Pace
 
     @Test func aLimitOnTheRateAndALostResponseOnlyDelayTheUndo() throws {
@@ -56,6 +65,13 @@ import Testing
         server.on("Txn", limited)
         let outcome = try undo(variables: "ETCDCTL_COMMAND_TIMEOUT=5s")
         #expect(outcome.code == 1 && outcome.out.contains("! b was rejected"))
+    }
+
+    @Test func keysThatAPolicyRejectsDoNotUseUpTheWaitForTheOthers() throws {
+        let denied = ScriptedServer.Response.rejection("frozen")
+        server.on("Range", "\((1...6).map { "kvs { key: '\($0)' } " }.joined())", "\(header)")
+        server.on("Txn", limited, denied, denied, denied, denied, denied, limited, "succeeded: true")
+        #expect(try undo("--rate 1", variables: "ETCDCTL_COMMAND_TIMEOUT=4s").out.hasSuffix("Undid 1 of 6 keys\n"))
     }
 
     @Test func theOperatorCanLimitTheRate() throws {
@@ -76,7 +92,8 @@ import Testing
         server.on(
             "Range", "\(twoKeys)", "\(header) kvs { key: 'a' value: 'theirs' mod_revision: 11 }",
             .rejection("etcdserver: mvcc: required revision has been compacted", .outOfRange))
-        #expect(try undo("--previewed-at 10").out.contains("! a stays as it is, because it has changed"))
+        let outcome = try undo("--previewed-at 10")
+        #expect(outcome.code == 1 && outcome.out.contains("! a stays as it is, because it has changed"))
         #expect(transactions().map { $0.contains("key: 'a'") } == [false])
     }
 

@@ -50,6 +50,21 @@ import Testing
         #expect(history.candidates(at: 25) == [3] && history.candidates(at: history.now) == [history.current - 1])
     }
 
+    @Test(arguments: [600, -600] as [Int64]) func aRestartThatCorrectsTheClockLeavesTheRightCandidate(error: Int64) {
+        var history = History()
+        history.write(10)
+        history.write(8, error: error)
+        let probes = history.probes
+        history.write(10, afterDowntime: 30)
+        #expect(probes.filter { !history.candidates(at: $0).contains(history.truth(at: $0)) } == [])
+    }
+
+    @Test func aSecondErrorDoesNotHideTheRightCandidateOfTheFirst() {
+        var history = History()
+        for error: Int64 in [0, 600, 0, -600] { history.write(5, error: error) }
+        #expect(history.candidates(at: 75).contains(history.truth(at: 75)))
+    }
+
     @Test func aTimeThatTwoClocksHaveShownHasBothCandidates() {
         var history = History()
         history.write(10)

@@ -71,6 +71,7 @@ struct ArchiveOptions: ParsableArguments {
         var options = ArchiveReader.Options { fail($0) }
         options.node = NodeOptions(settings)
         options.progress = steps?.move
+        options.wallClock = secondsSince1970
         options.retries.maxWait = wait.value
         options.retries.onWait = { warn("waiting for the archive: \($0)") }
         if skipsDamagedBases { options.onSkippedBase = { warn("warning: starting from an older base backup: \($0)") } }

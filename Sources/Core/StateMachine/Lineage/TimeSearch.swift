@@ -55,6 +55,14 @@ private struct TimeSearch {
 
     func points() -> [PointInTime] {
         let rivals = periods.indices.map(rivalOffset)
+        let found = points(rivals: rivals)
+        guard found.count > 1 else { return found }
+        // A rival may be wrong too, or follow a downtime. The clock before the doubted period is then the right one.
+        let doubted = periods.indices.dropFirst().filter { rivals[$0] != nil }
+        return distinct(found + doubted.compactMap { point(in: periods[$0], offset: periods[$0 - 1].offset) })
+    }
+
+    private func points(rivals: [Int64?]) -> [PointInTime] {
         let shown = periods.map { point(in: $0, offset: $0.offset) }
         var found = shown.compactMap(\.self) + periods.indices.dropFirst().flatMap(pointsByReplacedClock)
         if zip(shown, rivals).contains(where: { $0 != nil && $1 == nil }) { return distinct(found) }

@@ -29,6 +29,7 @@ struct UndoCommand: ClientCommand {
 
     private static let shownKeys = 20
     private static let pageKeys: Int64 = 500
+    private static let clockToleranceSeconds: Int64 = 5
 
     @Argument(help: "The prefix. An empty one stands for all keys.") var prefix: RawArgument
     @Option(help: ArgumentHelp(RestorePoint.forms, valueName: "point")) var to: String
@@ -82,7 +83,11 @@ struct UndoCommand: ClientCommand {
         plan.applyLeaseRules(rules, ended: try await expired(plan.leases, session))
         plan.omitChanges(after: previewRevision)
         preview(plan, from: previewRevision, to: then.header.revision, session)
-        if plan.steps.isEmpty { return }
+        let incomplete = CommandError(.error, "some keys were not undone")
+        if plan.steps.isEmpty {
+            if plan.omitsChangedKeys, !dryRun { throw incomplete }
+            return
+        }
         if then.kvs.isEmpty {
             session.warn("Warning: none of these keys existed at that point, so the undo deletes all of them")
         }
@@ -106,7 +111,7 @@ struct UndoCommand: ClientCommand {
             throw error
         }
         report(writer, of: plan, session)
-        if writer.doneCount < plan.steps.count { throw CommandError(.error, "some keys were not undone") }
+        if writer.doneCount < plan.steps.count || plan.omitsChangedKeys { throw incomplete }
     }
 
     // MARK: Reading
@@ -120,11 +125,7 @@ struct UndoCommand: ClientCommand {
             guard case .revision(let revision) = point else { throw .badArguments("--to needs a time or a revision") }
             return try await keys(at: revision, session, ifCompacted: advice)
         }
-        let request = Moonraftpb_HistoryRequest.with {
-            $0.key = range.key
-            $0.time = second
-        }
-        let response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
+        let response = try await lookUp(second, session)
         guard response.candidates.isEmpty else {
             let candidates = response.candidates.map { "r\($0)" }.joined(separator: " or ")
             throw CommandError(
@@ -135,6 +136,16 @@ struct UndoCommand: ClientCommand {
             throw CommandError(
                 .error, "the cluster does not know its revision at \(point)", hint: "Name a revision. Or: \(advice)")
         }
+        // A time in this machine's future can only have been read from the cluster's clock.
+        if second <= Self.currentSecond, try await hasWritesFromTheFuture(session) {
+            throw CommandError(
+                .error,
+                "the cluster's clock is ahead of this machine's, so \(point) can mean any revision from "
+                    + "r\(response.point.revision) to r\(response.header.revision)",
+                hint:
+                    "By the cluster's clock it is the first of them. Correct the wrong clock, or name a revision with --to."
+            )
+        }
         if response.point.time < second {
             session.warn(
                 "The cluster no longer knows \(point) exactly, so this goes back to \(RestorePoint.time(response.point.time))"
@@ -142,6 +153,24 @@ struct UndoCommand: ClientCommand {
         }
         return try await keys(at: response.point.revision, session, ifCompacted: advice)
     }
+
+    private func lookUp(_ second: Int64, _ session: Session) async throws(CommandError) -> Moonraftpb_HistoryResponse {
+        let request = Moonraftpb_HistoryRequest.with {
+            $0.key = range.key
+            $0.time = second
+        }
+        return try await session.call(.history, request)
+    }
+
+    /// A leader whose clock is still ahead cannot know that, and would name too old a revision.
+    private func hasWritesFromTheFuture(_ session: Session) async throws(CommandError) -> Bool {
+        let future = Self.currentSecond + Self.clockToleranceSeconds
+        let response = try await lookUp(future, session)
+        // During a slow call, that second may have come.
+        return response.hasPoint && response.point.revision < response.header.revision && Self.currentSecond < future
+    }
+
+    private static var currentSecond: Int64 { Int64(Date().timeIntervalSince1970) }
 
     private func archivedKeys(at point: RestorePoint, in archive: String) async throws(CommandError)
         -> Etcdserverpb_RangeResponse

@@ -105,7 +105,11 @@ struct UndoWriter {
                 retryDeadline = nil
                 return response
             } catch {
-                guard error.mayPassLater else { throw error }
+                guard error.mayPassLater else {
+                    // The rejection of a key is progress too.
+                    retryDeadline = nil
+                    throw error
+                }
                 let deadline = retryDeadline ?? .now + session.options.commandTimeout
                 retryDeadline = deadline
                 guard .now < deadline else { throw error }

@@ -22,6 +22,8 @@ package struct ArchiveReader {
         package var retries = RetryPolicy()
         /// If set, a damaged base backup is reported here and skipped, provided that an older one leads to the same points.
         package var onSkippedBase: ((ArchiveError) -> Void)?
+        /// This machine's time in seconds since 1970. It reveals times in the archive that have not come yet.
+        package var wallClock: (() -> Int64)?
         package var fatal: FatalHandler
 
         package init(fatal: @escaping FatalHandler) { self.fatal = fatal }
@@ -150,7 +152,10 @@ package struct ArchiveReader {
             switch point {
             case .newest: .newest
             case .revision(let revision): .revision(revision)
-            case .time(let second): .time(try TimeGoal(second, newest: newestState(withTimesSince: second, in: listed)))
+            case .time(let second):
+                .time(
+                    try TimeGoal(
+                        second, newest: newestState(withTimesSince: second, in: listed), now: options.wallClock?()))
             }
         let state = try base(for: point, goal, in: timeline, onlyKeys: onlyKeys)
         func accept(_ state: ReplayedState) throws {

@@ -10,11 +10,17 @@ struct TimeGoal {
     private var sharesOffsets = false
 
     /// - Parameter newest: the latest state that can be read.
+    /// - Parameter now: this machine's wall clock after that state was read.
     /// - Throws: if the time can mean several revisions.
-    init(_ second: Int64, newest: ReplayedState?) throws(ArchiveError) {
+    init(_ second: Int64, newest: ReplayedState?, now: Int64?) throws(ArchiveError) {
         self.second = second
         guard let newest else { return }
-        let points = newest.times.points(at: second, current: newest.revision)
+        var times = newest.times
+        // The leader's clock may have been ahead until the archive's end. A time after `now` can only be meant by that clock.
+        if let now, let last = times.newestSecond, second <= now, now < last {
+            times.note(EntryTime(second: now, elapsed: 0), revision: newest.revision)
+        }
+        let points = times.points(at: second, current: newest.revision)
         guard points.count <= 1 else {
             throw ArchiveError(
                 "a clock of the cluster was wrong around \(RestorePoint.time(second)), so that time can mean "
