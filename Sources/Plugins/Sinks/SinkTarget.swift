@@ -42,7 +42,20 @@ package struct WebhookTarget: Sendable, Equatable {
         }
     }
 
+    /// A plugin's format. Two are equal if they are the same object.
+    package struct CustomFormat: Sendable, Equatable {
+        package let value: any WebhookFormat
+
+        package init(_ value: any WebhookFormat) { self.value = value }
+
+        package static func == (left: Self, right: Self) -> Bool { left.value === right.value }
+    }
+
     package var url: SinkURL
+    /// Without one, the body is JSON, and the status decides for all records.
+    package var format: CustomFormat?
+    /// Whether bodies are compressed with gzip.
+    package var isCompressed = false
     package var isCloudEvents = true
     /// The maximum number of lines in one request. With 1, the body is the line itself, otherwise an array.
     package var batch = 500

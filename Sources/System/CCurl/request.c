@@ -4,21 +4,31 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <time.h>
 
 #include "buffer.h"
 
-enum { MAX_HEADER_BYTES = 256, MAX_UNSENT_BYTES = 16 << 10, MAX_CONNECT_SECONDS = 10 };
+enum { MAX_HEADER_BYTES = 256, MAX_URL_BYTES = 8 << 10, MAX_UNSENT_BYTES = 16 << 10, MAX_CONNECT_SECONDS = 10 };
 
 struct moonraft_curl {
     CURL *handle;
     struct curl_slist *headers;
+    struct curl_slist *addresses;
+    atomic_int is_cancelled;
+    long head_status;
+    // In milliseconds; 0: no limit.
+    long body_timeout;
+    long long head_time;
     buffer body;
     size_t max_body_bytes;
     int uses_http2;
     int grpc_status;
     char etag[MAX_HEADER_BYTES];
     char content_range[MAX_HEADER_BYTES];
+    char retry_after[MAX_HEADER_BYTES];
+    char location[MAX_URL_BYTES];
     char error[CURL_ERROR_SIZE];
 };
 
@@ -37,9 +47,12 @@ moonraft_curl *moonraft_curl_create(void) {
 void moonraft_curl_free(moonraft_curl *client) {
     curl_easy_cleanup(client->handle);
     curl_slist_free_all(client->headers);
+    curl_slist_free_all(client->addresses);
     free(client->body.bytes);
     free(client);
 }
+
+void moonraft_curl_cancel(moonraft_curl *client) { atomic_store(&client->is_cancelled, 1); }
 
 void moonraft_curl_add_header(moonraft_curl *client, const char *line) {
     struct curl_slist *longer = curl_slist_append(client->headers, line);
@@ -61,9 +74,45 @@ void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file,
     curl_easy_setopt(client->handle, CURLOPT_SSLKEY, key_file);
 }
 
+void moonraft_curl_trust_only(moonraft_curl *client, const char *authorities_file, const char *authorities_directory) {
+    curl_easy_setopt(client->handle, CURLOPT_CAINFO, authorities_file);
+    curl_easy_setopt(client->handle, CURLOPT_CAPATH, authorities_directory);
+}
+
+void moonraft_curl_resolve(moonraft_curl *client, const char *entry) {
+    curl_slist_free_all(client->addresses);
+    client->addresses = curl_slist_append(NULL, entry);
+    curl_easy_setopt(client->handle, CURLOPT_RESOLVE, client->addresses);
+}
+
+void moonraft_curl_limit_time(moonraft_curl *client, long total_milliseconds, long body_milliseconds) {
+    curl_easy_setopt(client->handle, CURLOPT_TIMEOUT_MS, total_milliseconds);
+    client->body_timeout = body_milliseconds;
+}
+
 void moonraft_curl_bypass_proxy(moonraft_curl *client) { curl_easy_setopt(client->handle, CURLOPT_PROXY, ""); }
 
 void moonraft_curl_use_http2(moonraft_curl *client) { client->uses_http2 = 1; }
+
+static long long monotonic_milliseconds(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000LL + now.tv_nsec / 1000000;
+}
+
+static int should_abort(void *context, curl_off_t to_receive, curl_off_t received, curl_off_t to_send, curl_off_t sent) {
+    moonraft_curl *client = context;
+    if (atomic_load(&client->is_cancelled)) return 1;
+    return client->body_timeout && client->head_status && monotonic_milliseconds() - client->head_time >= client->body_timeout;
+}
+
+// libcurl's own CURLINFO_RETRY_AFTER takes some numbers for dates.
+static long seconds_to_wait(const char *retry_after) {
+    char *end;
+    long seconds = strtol(retry_after, &end, 10);
+    if (end == retry_after) seconds = curl_getdate(retry_after, NULL) - time(NULL);
+    return seconds > 0 ? seconds : 0;
+}
 
 static size_t take_body(char *bytes, size_t size, size_t count, void *context) {
     moonraft_curl *client = context;
@@ -84,6 +133,13 @@ static size_t take_header(char *line, size_t size, size_t count, void *context) 
     count *= size;
     keep_header(line, count, "etag:", client->etag);
     keep_header(line, count, "content-range:", client->content_range);
+    keep_header(line, count, "retry-after:", client->retry_after);
+    if (count > 0 && (line[0] == '\r' || line[0] == '\n')) {
+        long status = 0;
+        curl_easy_getinfo(client->handle, CURLINFO_RESPONSE_CODE, &status);
+        client->head_status = status >= 200 ? status : 0;
+        client->head_time = monotonic_milliseconds();
+    }
     char number[8];
     if (count > 12 && curl_strnequal(line, "grpc-status:", 12)) {
         snprintf(number, sizeof number, "%.*s", count < 20 ? (int)count - 12 : 7, line + 12);
@@ -111,7 +167,8 @@ moonraft_curl_response moonraft_curl_send(
     CURL *handle = client->handle;
     client->body.count = 0;
     client->max_body_bytes = max_response_bytes;
-    client->etag[0] = client->content_range[0] = client->error[0] = 0;
+    client->etag[0] = client->content_range[0] = client->retry_after[0] = client->error[0] = 0;
+    client->head_status = 0;
     client->grpc_status = -1;
     curl_easy_setopt(handle, CURLOPT_URL, url);
     curl_easy_setopt(handle, CURLOPT_CUSTOMREQUEST, method);
@@ -132,11 +189,24 @@ moonraft_curl_response moonraft_curl_send(
     curl_easy_setopt(handle, CURLOPT_WRITEDATA, client);
     curl_easy_setopt(handle, CURLOPT_HEADERFUNCTION, take_header);
     curl_easy_setopt(handle, CURLOPT_HEADERDATA, client);
+    curl_easy_setopt(handle, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
+    curl_easy_setopt(handle, CURLOPT_XFERINFOFUNCTION, should_abort);
+    curl_easy_setopt(handle, CURLOPT_XFERINFODATA, client);
+    curl_easy_setopt(handle, CURLOPT_NOPROGRESS, 0L);
     curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, client->error);
 
-    CURLcode code = curl_easy_perform(handle);
+    CURLcode code = atomic_load(&client->is_cancelled) ? CURLE_ABORTED_BY_CALLBACK : curl_easy_perform(handle);
+    char *location = NULL;
+    long request_bytes = 0;
+    curl_easy_getinfo(handle, CURLINFO_REDIRECT_URL, &location);
+    curl_easy_getinfo(handle, CURLINFO_REQUEST_SIZE, &request_bytes);
+    snprintf(client->location, MAX_URL_BYTES, "%s", location && strlen(location) < MAX_URL_BYTES ? location : "");
     moonraft_curl_response response = {
         .error = client->error[0] ? client->error : curl_easy_strerror(code),
+        .head_status = client->head_status,
+        .is_unanswered = code == CURLE_OPERATION_TIMEDOUT && request_bytes > 0,
+        .retry_after_seconds = seconds_to_wait(client->retry_after),
+        .location = client->location,
         .is_error_permanent = is_permanent(code),
         .etag = client->etag,
         .content_range = client->content_range,
@@ -150,5 +220,6 @@ moonraft_curl_response moonraft_curl_send(
     curl_slist_free_all(client->headers);
     client->headers = NULL;
     client->uses_http2 = 0;
+    client->body_timeout = 0;
     return response;
 }

@@ -12,7 +12,8 @@ final class DeadLetters {
         self.path = path
     }
 
-    func write(_ batch: ExportBatch) throws(SinkError) {
+    /// - Parameter reason: the receiver's explanation, which holds for each line of the batch.
+    func write(_ batch: ExportBatch, reason: String) throws(SinkError) {
         let now = Date().timeIntervalSince1970
         let file: FileSink
         if let open = self.file {

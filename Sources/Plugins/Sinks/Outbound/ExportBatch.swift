@@ -1,12 +1,18 @@
 /// A batch of lines for a receiver. Each ends with a newline.
-struct ExportBatch: Sendable, Equatable {
-    var bytes: [UInt8] = []
-    var count = 0
+package struct ExportBatch: Sendable, Equatable {
+    package var bytes: [UInt8]
+    package var count: Int
     /// Identifies batches from before the backlog was last cleared.
-    var epoch = 0
+    var epoch: Int
+
+    package init(bytes: [UInt8] = [], count: Int = 0, epoch: Int = 0) {
+        self.bytes = bytes
+        self.count = count
+        self.epoch = epoch
+    }
 
     /// Calls `body` with each line, without its newline.
-    func forEach(_ body: (UnsafeRawBufferPointer) -> Void) {
+    package func forEach(_ body: (UnsafeRawBufferPointer) -> Void) {
         bytes.withUnsafeBytes { bytes in
             var start = 0
             while let line = bytes.line(from: start) {

@@ -179,7 +179,7 @@ final class Exporter: @unchecked Sendable {
 
     private func bury(_ batch: ExportBatch, _ reason: String, _ now: Double) {
         do throws(SinkError) {
-            try deadLetters.write(batch)
+            try deadLetters.write(batch, reason: reason)
         } catch {
             // The lines must not be lost, so they stay queued until the disk works again.
             delivery.update { $0.problem = error.message }

@@ -10,12 +10,20 @@ typedef struct moonraft_curl moonraft_curl;
 // NULL if libcurl cannot start.
 moonraft_curl *moonraft_curl_create(void);
 void moonraft_curl_free(moonraft_curl *client);
+// Makes the current request fail within about a second, and all later ones at once. Any thread may call it.
+void moonraft_curl_cancel(moonraft_curl *client);
 
 // These add to the next request. `scope` is "aws:amz:REGION:SERVICE".
 void moonraft_curl_add_header(moonraft_curl *client, const char *line);
 void moonraft_curl_sign(moonraft_curl *client, const char *scope, const char *key_id, const char *secret);
 void moonraft_curl_trust(moonraft_curl *client, const char *authorities_file);
 void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file, const char *key_file);
+// Trusts these authorities instead of the system's. One of the two may be NULL.
+void moonraft_curl_trust_only(moonraft_curl *client, const char *authorities_file, const char *authorities_directory);
+// Uses these addresses instead of asking DNS: "HOST:PORT:ADDRESS,ADDRESS".
+void moonraft_curl_resolve(moonraft_curl *client, const char *entry);
+// Limits the whole request, and the wait for the response's body. The latter is checked about once a second.
+void moonraft_curl_limit_time(moonraft_curl *client, long total_milliseconds, long body_milliseconds);
 // Ignores the variables that name a proxy.
 void moonraft_curl_bypass_proxy(moonraft_curl *client);
 // HTTP/2 without an upgrade, as gRPC needs it.
@@ -26,6 +34,14 @@ typedef struct {
     // 0 if there was no complete response. `error` says why.
     long status;
     const char *error;
+    // The status, even if the body is incomplete or too long; 0 without a complete head.
+    long head_status;
+    // Whether the time ran out after the request had begun to leave.
+    int is_unanswered;
+    // What Retry-After asks for, as a number or as a date; 0 without one, or if the date has passed.
+    long retry_after_seconds;
+    // The absolute address that a redirect names; empty without one.
+    const char *location;
     // Whether a repeated request would have the same error, such as a certificate that is not trusted.
     int is_error_permanent;
     // The values of these headers, with their white space; empty without one.

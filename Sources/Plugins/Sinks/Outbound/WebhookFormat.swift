@@ -1,0 +1,45 @@
+/// Turns records into a request, and reads the response. Retries, TLS, gzip and signatures are not its concern.
+///
+/// It is called on the thread that sends for its sink, never on an event loop or the plugin thread, so it may block
+/// within its budget. That thread can change, and calls can overlap when a request was abandoned: a format with state
+/// needs a lock. If it throws, the records wait and are tried again.
+package protocol WebhookFormat: AnyObject, Sendable {
+    /// After an error the batch is divided, as if the receiver had rejected it. That isolates a record which the format
+    /// cannot encode, and finds a size that fits its budget.
+    func encode(_ batch: ExportBatch) throws(SinkError) -> WebhookPayload
+
+    /// Called for each complete response that is not a redirect.
+    ///
+    /// - Returns: one verdict for each record, or nil to let the status decide.
+    func judge(_ response: WebhookResponse, to batch: ExportBatch) throws(SinkError) -> [RecordVerdict]?
+}
+
+/// What a format makes of a batch.
+package struct WebhookPayload: Sendable, Equatable {
+    package var body: [UInt8]
+    /// The sink's own headers replace those of the same name. The default content type is `application/json`.
+    package var headers: [WebhookTarget.Header]
+
+    package init(body: [UInt8], headers: [WebhookTarget.Header] = []) {
+        self.body = body
+        self.headers = headers
+    }
+}
+
+package struct WebhookResponse: Sendable, Equatable {
+    package var status: Int
+    package var body: [UInt8]
+
+    package init(status: Int, body: [UInt8] = []) {
+        self.status = status
+        self.body = body
+    }
+}
+
+/// What a receiver did with one record. The text is its explanation.
+package enum RecordVerdict: Sendable, Equatable {
+    case accepted
+    case retry(String)
+    /// The record becomes a dead letter, provided that the receiver accepts others.
+    case rejected(String)
+}
