@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// Questions about a cluster that change nothing. Only Moonraft has this service.
+// Questions about a cluster that change nothing, and the calls about its sinks. Only Moonraft has these services.
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -616,6 +616,126 @@ package nonisolated struct Moonraftpb_PluginsResponse: Sendable {
   fileprivate var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
 }
 
+package nonisolated struct Moonraftpb_SinkRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// `PLUGIN/NAME`, where PLUGIN is the id of a binding. Status and DeadLetters take an empty one for all sinks.
+  package var sink: String = String()
+
+  /// The name of one member; empty for all.
+  package var member: String = String()
+
+  /// For DeadLetters: how many of each sink and member, from 1 to 1,000; 0 means 20.
+  package var limit: UInt32 = 0
+
+  /// For Replay: an orphaned sink. Its outbox and dead letters are sent instead of the dead letters of `sink`.
+  package var from: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Moonraftpb_SinkResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var header: MoonraftWire.Etcdserverpb_ResponseHeader {
+    get {_header ?? MoonraftWire.Etcdserverpb_ResponseHeader()}
+    set {_header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  package var hasHeader: Bool {self._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  package mutating func clearHeader() {self._header = nil}
+
+  /// By sink, then by member.
+  package var sinks: [Moonraftpb_SinkReport] = []
+
+  package var problems: [Moonraftpb_MemberProblem] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
+}
+
+/// One sink on one member.
+package nonisolated struct Moonraftpb_SinkReport: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var sink: String = String()
+
+  package var member: String = String()
+
+  /// Scheme, host and port. The rest of a URL may be a secret.
+  package var receiver: String = String()
+
+  /// From Status. A sink is orphaned if it has left records, and no plugin has it open.
+  package var orphaned: Bool = false
+
+  package var failing: Bool = false
+
+  package var waiting: UInt64 = 0
+
+  package var waitingBytes: UInt64 = 0
+
+  /// For how long the oldest record has waited.
+  package var ageSeconds: UInt64 = 0
+
+  /// Since the member has started.
+  package var delivered: UInt64 = 0
+
+  /// It stays when the sink delivers again. Its time is in seconds since 1970.
+  package var lastError: String = String()
+
+  package var lastErrorTime: Int64 = 0
+
+  /// From Status and DeadLetters: the records in the dead-letter files.
+  package var deadLetters: UInt64 = 0
+
+  /// From Status: the records of replays that still wait. From Replay: those that this call has queued.
+  package var replaying: UInt64 = 0
+
+  /// From Test.
+  package var accepted: Bool = false
+
+  package var response: String = String()
+
+  /// From DeadLetters, oldest first.
+  package var letters: [Moonraftpb_DeadLetter] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Moonraftpb_DeadLetter: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// RFC 3339. Release 0.6 has kept neither the time nor the reason.
+  package var time: String = String()
+
+  package var reason: String = String()
+
+  /// At most 16 KiB of the record, and its whole size.
+  package var record: String = String()
+
+  package var recordBytes: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 /// Why a response lacks all or a part of what one member knows.
 package nonisolated struct Moonraftpb_MemberProblem: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -663,12 +783,48 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .diagnose(newValue)}
   }
 
+  package var sinkStatus: Moonraftpb_SinkRequest {
+    get {
+      if case .sinkStatus(let v)? = query {return v}
+      return Moonraftpb_SinkRequest()
+    }
+    set {query = .sinkStatus(newValue)}
+  }
+
+  package var sinkTest: Moonraftpb_SinkRequest {
+    get {
+      if case .sinkTest(let v)? = query {return v}
+      return Moonraftpb_SinkRequest()
+    }
+    set {query = .sinkTest(newValue)}
+  }
+
+  package var sinkDeadLetters: Moonraftpb_SinkRequest {
+    get {
+      if case .sinkDeadLetters(let v)? = query {return v}
+      return Moonraftpb_SinkRequest()
+    }
+    set {query = .sinkDeadLetters(newValue)}
+  }
+
+  package var sinkReplay: Moonraftpb_SinkRequest {
+    get {
+      if case .sinkReplay(let v)? = query {return v}
+      return Moonraftpb_SinkRequest()
+    }
+    set {query = .sinkReplay(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
     case audit(Moonraftpb_AuditRequest)
     case plugins(Moonraftpb_PluginsRequest)
     case diagnose(Moonraftpb_DiagnoseRequest)
+    case sinkStatus(Moonraftpb_SinkRequest)
+    case sinkTest(Moonraftpb_SinkRequest)
+    case sinkDeadLetters(Moonraftpb_SinkRequest)
+    case sinkReplay(Moonraftpb_SinkRequest)
 
   }
 
@@ -699,6 +855,8 @@ package nonisolated struct Moonraftpb_MemberReport: Sendable {
   package var hasDiagnosis: Bool {self._diagnosis != nil}
   /// Clears the value of `diagnosis`. Subsequent reads from it will return its default value.
   package mutating func clearDiagnosis() {self._diagnosis = nil}
+
+  package var sinks: [Moonraftpb_SinkReport] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1836,6 +1994,245 @@ nonisolated extension Moonraftpb_PluginsResponse: SwiftProtobuf.Message, SwiftPr
   }
 }
 
+nonisolated extension Moonraftpb_SinkRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SinkRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sink\0\u{1}member\0\u{1}limit\0\u{1}from\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.sink) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.member) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.limit) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.from) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.sink.isEmpty {
+      try visitor.visitSingularStringField(value: self.sink, fieldNumber: 1)
+    }
+    if !self.member.isEmpty {
+      try visitor.visitSingularStringField(value: self.member, fieldNumber: 2)
+    }
+    if self.limit != 0 {
+      try visitor.visitSingularUInt32Field(value: self.limit, fieldNumber: 3)
+    }
+    if !self.from.isEmpty {
+      try visitor.visitSingularStringField(value: self.from, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_SinkRequest, rhs: Moonraftpb_SinkRequest) -> Bool {
+    if lhs.sink != rhs.sink {return false}
+    if lhs.member != rhs.member {return false}
+    if lhs.limit != rhs.limit {return false}
+    if lhs.from != rhs.from {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_SinkResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SinkResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}sinks\0\u{1}problems\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.sinks) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._header {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.sinks.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.sinks, fieldNumber: 2)
+    }
+    if !self.problems.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.problems, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_SinkResponse, rhs: Moonraftpb_SinkResponse) -> Bool {
+    if lhs._header != rhs._header {return false}
+    if lhs.sinks != rhs.sinks {return false}
+    if lhs.problems != rhs.problems {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_SinkReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SinkReport"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sink\0\u{1}member\0\u{1}receiver\0\u{1}orphaned\0\u{1}failing\0\u{1}waiting\0\u{3}waiting_bytes\0\u{3}age_seconds\0\u{1}delivered\0\u{3}last_error\0\u{3}last_error_time\0\u{3}dead_letters\0\u{1}replaying\0\u{1}accepted\0\u{1}response\0\u{1}letters\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.sink) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.member) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.receiver) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.orphaned) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.failing) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.waiting) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.waitingBytes) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.ageSeconds) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.delivered) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self.lastError) }()
+      case 11: try { try decoder.decodeSingularInt64Field(value: &self.lastErrorTime) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self.deadLetters) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.replaying) }()
+      case 14: try { try decoder.decodeSingularBoolField(value: &self.accepted) }()
+      case 15: try { try decoder.decodeSingularStringField(value: &self.response) }()
+      case 16: try { try decoder.decodeRepeatedMessageField(value: &self.letters) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.sink.isEmpty {
+      try visitor.visitSingularStringField(value: self.sink, fieldNumber: 1)
+    }
+    if !self.member.isEmpty {
+      try visitor.visitSingularStringField(value: self.member, fieldNumber: 2)
+    }
+    if !self.receiver.isEmpty {
+      try visitor.visitSingularStringField(value: self.receiver, fieldNumber: 3)
+    }
+    if self.orphaned != false {
+      try visitor.visitSingularBoolField(value: self.orphaned, fieldNumber: 4)
+    }
+    if self.failing != false {
+      try visitor.visitSingularBoolField(value: self.failing, fieldNumber: 5)
+    }
+    if self.waiting != 0 {
+      try visitor.visitSingularUInt64Field(value: self.waiting, fieldNumber: 6)
+    }
+    if self.waitingBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.waitingBytes, fieldNumber: 7)
+    }
+    if self.ageSeconds != 0 {
+      try visitor.visitSingularUInt64Field(value: self.ageSeconds, fieldNumber: 8)
+    }
+    if self.delivered != 0 {
+      try visitor.visitSingularUInt64Field(value: self.delivered, fieldNumber: 9)
+    }
+    if !self.lastError.isEmpty {
+      try visitor.visitSingularStringField(value: self.lastError, fieldNumber: 10)
+    }
+    if self.lastErrorTime != 0 {
+      try visitor.visitSingularInt64Field(value: self.lastErrorTime, fieldNumber: 11)
+    }
+    if self.deadLetters != 0 {
+      try visitor.visitSingularUInt64Field(value: self.deadLetters, fieldNumber: 12)
+    }
+    if self.replaying != 0 {
+      try visitor.visitSingularUInt64Field(value: self.replaying, fieldNumber: 13)
+    }
+    if self.accepted != false {
+      try visitor.visitSingularBoolField(value: self.accepted, fieldNumber: 14)
+    }
+    if !self.response.isEmpty {
+      try visitor.visitSingularStringField(value: self.response, fieldNumber: 15)
+    }
+    if !self.letters.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.letters, fieldNumber: 16)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_SinkReport, rhs: Moonraftpb_SinkReport) -> Bool {
+    if lhs.sink != rhs.sink {return false}
+    if lhs.member != rhs.member {return false}
+    if lhs.receiver != rhs.receiver {return false}
+    if lhs.orphaned != rhs.orphaned {return false}
+    if lhs.failing != rhs.failing {return false}
+    if lhs.waiting != rhs.waiting {return false}
+    if lhs.waitingBytes != rhs.waitingBytes {return false}
+    if lhs.ageSeconds != rhs.ageSeconds {return false}
+    if lhs.delivered != rhs.delivered {return false}
+    if lhs.lastError != rhs.lastError {return false}
+    if lhs.lastErrorTime != rhs.lastErrorTime {return false}
+    if lhs.deadLetters != rhs.deadLetters {return false}
+    if lhs.replaying != rhs.replaying {return false}
+    if lhs.accepted != rhs.accepted {return false}
+    if lhs.response != rhs.response {return false}
+    if lhs.letters != rhs.letters {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_DeadLetter: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DeadLetter"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}time\0\u{1}reason\0\u{1}record\0\u{3}record_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.time) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.record) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.recordBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.time.isEmpty {
+      try visitor.visitSingularStringField(value: self.time, fieldNumber: 1)
+    }
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 2)
+    }
+    if !self.record.isEmpty {
+      try visitor.visitSingularStringField(value: self.record, fieldNumber: 3)
+    }
+    if self.recordBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.recordBytes, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_DeadLetter, rhs: Moonraftpb_DeadLetter) -> Bool {
+    if lhs.time != rhs.time {return false}
+    if lhs.reason != rhs.reason {return false}
+    if lhs.record != rhs.record {return false}
+    if lhs.recordBytes != rhs.recordBytes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberProblem"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}message\0")
@@ -1873,7 +2270,7 @@ nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberQuery"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1920,6 +2317,58 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
           self.query = .diagnose(v)
         }
       }()
+      case 4: try {
+        var v: Moonraftpb_SinkRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .sinkStatus(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .sinkStatus(v)
+        }
+      }()
+      case 5: try {
+        var v: Moonraftpb_SinkRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .sinkTest(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .sinkTest(v)
+        }
+      }()
+      case 6: try {
+        var v: Moonraftpb_SinkRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .sinkDeadLetters(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .sinkDeadLetters(v)
+        }
+      }()
+      case 7: try {
+        var v: Moonraftpb_SinkRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .sinkReplay(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .sinkReplay(v)
+        }
+      }()
       default: break
       }
     }
@@ -1943,6 +2392,22 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
       guard case .diagnose(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
     }()
+    case .sinkStatus?: try {
+      guard case .sinkStatus(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    }()
+    case .sinkTest?: try {
+      guard case .sinkTest(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    }()
+    case .sinkDeadLetters?: try {
+      guard case .sinkDeadLetters(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    }()
+    case .sinkReplay?: try {
+      guard case .sinkReplay(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    }()
     case nil: break
     }
     try unknownFields.traverse(visitor: &visitor)
@@ -1957,7 +2422,7 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0\u{1}sinks\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1971,6 +2436,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
       case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.failures) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._diagnosis) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.sinks) }()
       default: break
       }
     }
@@ -1999,6 +2465,9 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     try { if let v = self._diagnosis {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    if !self.sinks.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.sinks, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2009,6 +2478,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     if lhs.problem != rhs.problem {return false}
     if lhs.failures != rhs.failures {return false}
     if lhs._diagnosis != rhs._diagnosis {return false}
+    if lhs.sinks != rhs.sinks {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -42,7 +42,8 @@ final class MemberReporter: Sendable {
                     .with { $0.failures = policy?.failures.latest(of: AuditQuery.id(in: request.requestID)) ?? [] })
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case .diagnose(let request): monitor.report(request, on: loop)
-            case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
+            case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, nil:
+                loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
     }
