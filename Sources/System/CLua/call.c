@@ -85,7 +85,7 @@ int32_t vm_protected_call(moonraft_vm *vm, lua_CFunction function, vm_request *r
 
 static const char *const phase_names[MOONRAFT_PHASES] = {
     "load", "init", "shutdown", "authn", "authz", "admit_mutate", "admit_validate",
-    "audit", "on_event", "metrics_collect", "health", "procedure", "timer", "job", "test",
+    "audit", "on_event", "metrics_collect", "health", "procedure", "timer", "job", "format", "test",
 };
 
 static int load_entry(lua_State *L) {

@@ -49,7 +49,7 @@ void moonraft_vm_extend(moonraft_vm *vm, uint64_t nanoseconds) { vm->deadline +=
 static int phase_error(lua_State *L, const char *name, uint32_t phases) {
     static const char *const names[MOONRAFT_PHASES] = {
         "file scope", "init", "shutdown", "authn", "authz", "admit_mutate", "admit_validate",
-        "audit", "on_event", "metrics_collect", "health", "a procedure", "a timer", "a job", "tests",
+        "audit", "on_event", "metrics_collect", "health", "a procedure", "a timer", "a job", "a format", "tests",
     };
     luaL_Buffer b;
     luaL_buffinit(L, &b);

@@ -46,6 +46,8 @@ enum {
     MOONRAFT_PHASE_PROCEDURE,
     MOONRAFT_PHASE_TIMER,
     MOONRAFT_PHASE_JOB,
+    // A function of a webhook's format.
+    MOONRAFT_PHASE_FORMAT,
     // The driver VM of a test file.
     MOONRAFT_PHASE_TEST,
     MOONRAFT_PHASES,
@@ -91,6 +93,8 @@ enum {
     MOONRAFT_HANDLE_PEER,
     MOONRAFT_HANDLE_OP,
     MOONRAFT_HANDLES,
+    // A function in the options of sink.open, for moonraft_vm_call_format. Only from Lua to Swift.
+    MOONRAFT_HANDLE_FUNCTION,
 };
 
 // One argument of a host function. `bytes` points into the VM and is valid only during the call. For a table (type
@@ -146,6 +150,8 @@ moonraft_sources *moonraft_sources_create(void);
 void moonraft_sources_add(
     moonraft_sources *sources, const char *module, const char *chunk, const uint8_t *bytes, size_t count);
 void moonraft_sources_destroy(moonraft_sources *sources);
+// The modules that every VM may require: the name at `index`, or NULL after the last one.
+const char *moonraft_bundled_module(int32_t index);
 
 // ---- VM ----
 
@@ -215,6 +221,11 @@ int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase);
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget);
+
+// Calls a function that this VM has passed to sink.open, with the encoded values in `data`. The outcome's `data` is an
+// array of its first two results.
+int32_t moonraft_vm_call_format(
+    moonraft_vm *vm, int32_t function, const uint8_t *data, size_t data_count, moonraft_budget budget);
 
 // Caches the decisions of a hook that depends on nothing but its arguments and the configuration.
 void moonraft_vm_remember(moonraft_vm *vm, int32_t phase);
