@@ -156,6 +156,11 @@ static int limit_unsent_bytes(void *context, curl_socket_t descriptor, curlsockt
     return CURL_SOCKOPT_OK;
 }
 
+static int is_about_tls(CURLcode code) {
+    return code == CURLE_SSL_CONNECT_ERROR || code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CERTPROBLEM
+        || code == CURLE_SSL_CACERT_BADFILE;
+}
+
 static int is_permanent(CURLcode code) {
     return code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_URL_MALFORMAT || code == CURLE_PEER_FAILED_VERIFICATION
         || code == CURLE_SSL_CACERT_BADFILE || code == CURLE_WRITE_ERROR;
@@ -197,13 +202,16 @@ moonraft_curl_response moonraft_curl_send(
 
     CURLcode code = atomic_load(&client->is_cancelled) ? CURLE_ABORTED_BY_CALLBACK : curl_easy_perform(handle);
     char *location = NULL;
-    long request_bytes = 0;
+    long request_bytes = 0, connect_errno = 0;
+    if (code == CURLE_COULDNT_CONNECT) curl_easy_getinfo(handle, CURLINFO_OS_ERRNO, &connect_errno);
     curl_easy_getinfo(handle, CURLINFO_REDIRECT_URL, &location);
     curl_easy_getinfo(handle, CURLINFO_REQUEST_SIZE, &request_bytes);
     snprintf(client->location, MAX_URL_BYTES, "%s", location && strlen(location) < MAX_URL_BYTES ? location : "");
     moonraft_curl_response response = {
         .error = client->error[0] ? client->error : curl_easy_strerror(code),
         .head_status = client->head_status,
+        .connect_errno = (int)connect_errno,
+        .is_tls_error = is_about_tls(code),
         .is_unanswered = code == CURLE_OPERATION_TIMEDOUT && request_bytes > 0,
         .retry_after_seconds = seconds_to_wait(client->retry_after),
         .location = client->location,

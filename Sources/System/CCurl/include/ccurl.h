@@ -36,6 +36,9 @@ typedef struct {
     const char *error;
     // The status, even if the body is incomplete or too long; 0 without a complete head.
     long head_status;
+    // The errno of a connection that could not be opened, or 0.
+    int connect_errno;
+    int is_tls_error;
     // Whether the time ran out after the request had begun to leave.
     int is_unanswered;
     // What Retry-After asks for, as a number or as a date; 0 without one, or if the date has passed.
