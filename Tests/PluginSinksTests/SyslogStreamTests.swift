@@ -25,7 +25,7 @@ import Testing
         let port = try #require(server.localAddress?.port)
         let dialer = try Dialer(on: loop, options, threads: .init(count: 1), resolver: .init { _ in })
         let stream = try await loop.submit {
-            NIOLoopBound(SyslogStream("127.0.0.1", port, isSecure: false, dialer), eventLoop: loop)
+            NIOLoopBound(SyslogStream("127.0.0.1", port, isSecure: false, .octetCounting, dialer), eventLoop: loop)
         }.get()
         defer { loop.execute { stream.value.close() } }
         // More than the server's buffer takes, and less than that of the sender.

@@ -18,6 +18,29 @@ tests:
               runbook_url: docs/operating/runbook.md#a-member-is-down
               summary: "c:2379 does not respond."
 
+  - name: A label of its own does not make a member a cluster
+    interval: 1m
+    input_series:
+      - {series: 'up{job="moonraft",instance="a:2379",zone="a"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="b:2379",zone="b"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="c:2379",zone="c"}', values: '0x300'}
+      - {series: 'moonraft_backup_last_success_timestamp_seconds{job="moonraft",instance="a:2379",zone="a"}', values: '0+60x300'}
+      - {series: 'moonraft_backup_last_success_timestamp_seconds{job="moonraft",instance="b:2379",zone="b"}', values: '0x300'}
+      - {series: 'moonraft_backup_interval_seconds{job="moonraft",instance="b:2379",zone="b"}', values: '600x300'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: MoonraftNoQuorum, exp_alerts: []}
+      - {eval_time: 60m, alertname: MoonraftBackupsMissing, exp_alerts: []}
+
+  - name: Prometheus reaches only one member, which has a leader
+    interval: 1m
+    input_series:
+      - {series: 'up{job="moonraft",instance="a:2379",zone="a"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="b:2379",zone="b"}', values: '0x300'}
+      - {series: 'up{job="moonraft",instance="c:2379",zone="c"}', values: '0x300'}
+      - {series: 'etcd_server_has_leader{job="moonraft",instance="a:2379",zone="a"}', values: '1x300'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: MoonraftNoQuorum, exp_alerts: []}
+
   - name: No majority is left
     interval: 1m
     input_series:
@@ -384,8 +407,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="FailedPrecondition"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="ResourceExhausted"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="RejectedByPolicy"}', values: '0+100x300'}
       - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="PermissionDenied"}', values: '0+100x300'}
       - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="InvalidArgument"}', values: '0+100x300'}
       - {series: 'moonraft_plugin_denies_total{job="moonraft",instance="a:2379",plugin="quota",hook="admit_validate"}', values: '0+400x300'}

@@ -30,7 +30,7 @@ function M.init(conf)
     open(webhook(), false)
   end
   if conf.syslog then
-    open({ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message }, syslog_has_tls or not conf.url)
+    open({ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message, framing = conf.framing }, syslog_has_tls or not conf.url)
   end
   if #sinks == 0 then return false, "set path, url or syslog" end
   for _, out in ipairs(sinks) do

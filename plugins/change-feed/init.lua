@@ -13,7 +13,7 @@ function M.init(conf)
   if conf.url then
     open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
   end
-  if conf.syslog then open{ syslog = conf.syslog, max_message = conf.max_message } end
+  if conf.syslog then open{ syslog = conf.syslog, max_message = conf.max_message, framing = conf.framing } end
 end
 
 return M

@@ -71,11 +71,17 @@ package struct SyslogTarget: Sendable, Equatable {
     package enum Transport: Sendable, Equatable {
         case unix(path: String)
         case udp(host: String, port: Int)
-        /// With octet counting (RFC 6587).
         case tcp(host: String, port: Int, isSecure: Bool)
     }
 
+    /// How messages are separated over TCP (RFC 6587).
+    package enum Framing: String, CaseIterable, Sendable {
+        case octetCounting = "octet-counting"
+        case newline
+    }
+
     package var transport: Transport
+    package var framing = Framing.octetCounting
     package var delivery = DeliveryOptions()
 
     package init(transport: Transport) { self.transport = transport }

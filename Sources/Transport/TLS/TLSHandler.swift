@@ -41,6 +41,13 @@ package final class TLSHandler: ChannelDuplexHandler {
     private var plain = ByteBuffer()
     private var promises: [EventLoopPromise<Void>] = []
 
+    /// Whether the peer has sent anything but an alert since this side's handshake ended. In TLS 1.3, only that tells a client
+    /// that the server has accepted its certificate. Most servers send a session ticket.
+    package private(set) var isConfirmed = false
+
+    /// Whether this side's handshake has ended, and the session has not.
+    package var isOpen: Bool { if case .open = phase { true } else { false } }
+
     init(_ transport: TLSTransport) {
         self.transport = transport
     }
@@ -102,7 +109,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         if output.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(output)) }
         guard case .open = phase else { return }
         switch status {
-        case .wantsInput, .done: break
+        case .wantsInput, .done: isConfirmed = true
         case .ended:
             let mayRespond = try? context.channel.syncOptions?.getOption(.allowRemoteHalfClosure)
             if mayRespond == true {

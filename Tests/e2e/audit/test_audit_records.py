@@ -74,6 +74,23 @@ def test_the_loser_of_create_if_absent_is_not_shown_as_a_writer(member):
     assert "put" not in query(member, "--id", loser["id"])
 
 
+def test_the_audit_of_a_prefix_tells_who_revoked_its_keys_and_nothing_about_other_leases(tmp_path, binary):
+    member = audited(tmp_path, more='[plugin.match]\nprefixes = ["/prod/"]\nrpcs = ["delete_range"]\n'
+                                    '[plugin.failure]\naudit = "closed"\n').start()
+    with member.client() as client:
+        for keys in ([], [b"/test/a"], [b"/prod/leader"], [b"/prod/%04d" % number for number in range(1001)]):
+            lease = client.grant(600).ID
+            for first in range(0, len(keys), 100):
+                client.txn((), [put_op(key, lease=lease) for key in keys[first:first + 100]])
+            client.revoke(lease)
+    for stage in ("decided", "completed"):
+        assert [record["ops"] for record in wait_for(member, "lease_revoke", 2, stage)] == [
+            [{"kind": "delete_range", "key": "/prod/leader"}],
+            [{"kind": "delete_range", "key": "/prod/0000", "range_end": "/prod/1000\0"}]]
+    assert "lease_revoke" in query(member, "--prefix", "/prod/leader")
+    member.stop()
+
+
 def test_nested_transactions_reads_and_deletes_say_what_ran(member):
     never = [compare(b"/none", "VERSION", "EQUAL", 5)]
     with member.client() as client:
@@ -86,7 +103,8 @@ def test_nested_transactions_reads_and_deletes_say_what_ran(member):
         client.delete(b"/b")
         client.delete(b"/b")
         client.revoke(lease)
-    assert wait_for(member, "lease_revoke")[0]["deleted"] == 3
+    (revoked,) = wait_for(member, "lease_revoke")
+    assert revoked["deleted"] == 3 and [op["key"] for op in revoked["ops"]] == ["/c/1", "/c/2", "/c/3"]
     nested, read = records(member, "txn")
     assert [(op["path"], op.get("deleted")) for op in nested["ops"]] == [
         ("success.0", None), ("success.1.compare.0", None), ("success.1.failure.0", 2), ("success.1.failure.1", 0)]

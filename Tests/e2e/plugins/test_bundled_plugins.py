@@ -297,10 +297,9 @@ def test_a_lease_is_revoked_by_who_may_delete_its_keys(server, robot, alice, adm
         admin.revoke(empty)
     alice.revoke(mixed)
     assert not alice.get(b"/alice/leased")
-    # The record says what was asked for, not what went with it.
     revoked = eventually(lambda: [r for r in records(server) if r["rpc"] == "lease_revoke" and r.get("lease") == "%016x" % own
                                   and r["stage"] == "completed" and r.get("user") == "robot"])
-    assert len(revoked) == 1 and revoked[0]["code"] == 0 and "ops" not in revoked[0]
+    assert len(revoked) == 1 and revoked[0]["code"] == 0 and len(revoked[0].get("ops", [])) == revoked[0]["deleted"]
 
 
 def test_nobody_gets_onto_somebody_else_s_lease(robot, alice):

@@ -76,6 +76,8 @@ package struct RecordCounter: Sendable {
         timed.removeAll(keepingCapacity: true)
         var work = 0
         for (i, op) in record.request.ops.enumerated() where !op.isSkipped {
+            // The client has not sent the deletes of a revocation.
+            if record.request.endsLease, op.author == nil { continue }
             for list in lists.indices {
                 found[list] = lists[list].firstIndex { KeyMatch.within(op.key, op.rangeEnd, $0) } ?? lists[list].count
                 work += found[list] + 1

@@ -119,7 +119,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         prefixes = (match.prefixes ?? []).contains([]) ? [] : match.prefixes ?? []
         authzRPCs = (match.rpcs ?? .all).withRevocations.withScripts.intersection(.authorizable)
         admissionRPCs = (match.rpcs ?? .writes).withRevocations.intersection(.admissible)
-        auditRPCs = (match.rpcs ?? .all).withScripts
+        auditRPCs = (match.rpcs ?? .all).withRevocations.withScripts
         switch binding.mode {
         case .off: hooks = []
         // Its records and events would reach the same files a second time.

@@ -277,6 +277,13 @@ package final class PluginSet: Sendable {
         chain(.audit).contains { plugins[$0].needsRecord && plugins[$0].match.stages?.contains(.decided) ?? true }
     }
 
+    /// The audit plugins that need the keys of a lease before it is revoked. For the others, the result names them.
+    package var auditorsOfLeaseKeys: [LoadedPlugin] {
+        chain(.audit).map { plugins[$0] }.filter {
+            $0.auditRPCs.contains(.leaseRevoke) && ($0.needsRecord || !$0.prefixes.isEmpty)
+        }
+    }
+
     /// Whether every write needs a record (`plugins.audit-rule`).
     package var recordsEveryWrite: Bool { if case .any = environment.auditRule { true } else { false } }
 

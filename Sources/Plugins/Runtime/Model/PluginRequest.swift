@@ -212,6 +212,18 @@ package struct PluginRequest: Sendable, Equatable {
         if endsLease { ops.removeAll { $0.author == nil } } else { dropLeaseKeys() }
     }
 
+    /// Makes the keys of a revoked lease the client's operations, for an audit record. A record has no room for more than
+    /// ``maxLeaseKeys``, so more become the range from the first to the last.
+    /// The parameters are those of ``attach(leaseKeys:count:)``.
+    package mutating func showRevokedKeys(_ keys: [[UInt8]], count: Int) {
+        let byPlugins = added
+        let precedes = { (one: [UInt8], other: [UInt8]) in one.lexicographicallyPrecedes(other) }
+        let ends = [keys.min(by: precedes), keys.max(by: precedes)].compactMap { $0 }
+        ops = []
+        attach(leaseKeys: count > Self.maxLeaseKeys ? ends : keys, count: count)
+        ops += byPlugins
+    }
+
     package var isWrite: Bool { rpc.changesState || (rpc == .txn && ops.contains { $0.isWrite }) }
 
     /// The request for the audit record of its dry run, in which no operation runs.

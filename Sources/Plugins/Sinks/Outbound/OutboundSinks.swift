@@ -46,7 +46,7 @@ package final class OutboundSinks: Sendable {
             let transport: @Sendable () -> any ExportTransport
             if case .tcp(let host, let port, let isSecure) = target.transport {
                 let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads, resolver: resolver)
-                transport = { SyslogStream(host, port, isSecure: isSecure, dialer) }
+                transport = { SyslogStream(host, port, isSecure: isSecure, target.framing, dialer) }
             } else {
                 transport = { SyslogDatagrams(target.transport, on: network.loop, resolver: resolver) }
             }

@@ -1,26 +1,32 @@
 import Glibc
+import MoonraftTLS
 import NIOCore
 
-/// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and optionally TLS (RFC 5425). Confined
+/// Sends messages to a syslog server over TCP (RFC 6587), optionally with TLS (RFC 5425). Confined
 /// to its event loop.
 ///
 /// Syslog has no acknowledgements. A message counts as received when the peer's TCP stack has acknowledged its bytes.
+/// The stack also does that on a connection that the server is about to refuse, so a new connection first waits for a refusal.
 final class SyslogStream: ExportTransport {
     /// How often the socket is polled for unacknowledged bytes.
     private static let checkInterval = TimeAmount.milliseconds(5)
+    /// A list of allowed senders, or a proxy without a server, closes a connection within this time.
+    private static let refusalTime = TimeAmount.milliseconds(500)
 
     private let dialer: Dialer
     private let host: String
     private let port: Int
     private let isSecure: Bool
+    private let framing: SyslogTarget.Framing
     private var connection: SyslogConnection?
     private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ExportOutcome) -> Void)?
     private var number = 0
 
-    init(_ host: String, _ port: Int, isSecure: Bool, _ dialer: Dialer) {
+    init(_ host: String, _ port: Int, isSecure: Bool, _ framing: SyslogTarget.Framing, _ dialer: Dialer) {
         self.host = host
         self.port = port
         self.isSecure = isSecure
+        self.framing = framing
         self.dialer = dialer
     }
 
@@ -31,12 +37,7 @@ final class SyslogStream: ExportTransport {
             fail(number, "the server takes no messages")
         }
         work = (number, batch.count, timer, done)
-        var frames = ByteBuffer()
-        frames.reserveCapacity(batch.bytes.count + batch.count * 6)
-        batch.forEach { line in
-            frames.writeString("\(line.count) ")
-            frames.writeBytes(line)
-        }
+        let frames = frames(of: batch)
         if let connection, connection.isOpen { return write(frames, to: connection, number) }
         let connection = SyslogConnection()
         connection.closed = { [self] reason in fail(self.number, reason) }
@@ -45,7 +46,7 @@ final class SyslogStream: ExportTransport {
             switch result {
             case .success:
                 self.connection = connection
-                write(frames, to: connection, number)
+                whenAccepted(connection) { self.write(frames, to: connection, number) }
             case .failure(let error): fail(number, Dialer.reason(error))
             }
         }
@@ -56,6 +57,34 @@ final class SyslogStream: ExportTransport {
         work = nil
         connection?.close()
         connection = nil
+    }
+
+    private func frames(of batch: ExportBatch) -> ByteBuffer {
+        if framing == .newline { return ByteBuffer(bytes: batch.bytes) }
+        var frames = ByteBuffer()
+        frames.reserveCapacity(batch.bytes.count + batch.count * 6)
+        batch.forEach { line in
+            frames.writeString("\(line.count) ")
+            frames.writeBytes(line)
+        }
+        return frames
+    }
+
+    /// Calls `body` once the server has had its time to refuse a new connection, and never if it does.
+    ///
+    /// - Parameter handshakeEnd: nil until this side's handshake has ended.
+    private func whenAccepted(_ connection: SyslogConnection, handshakeEnd: NIODeadline? = nil, _ body: @escaping () -> Void) {
+        guard connection.isOpen else { return }
+        let now = dialer.loop.now
+        let tls = connection.tls
+        let start = handshakeEnd ?? (tls?.isOpen == false ? nil : now)
+        // The other half of the timeout is for the batch.
+        let longest = TimeAmount.nanoseconds(dialer.timeout.nanoseconds / 2)
+        let wait = tls?.isConfirmed == false ? longest : min(Self.refusalTime, longest)
+        if let start, now >= start + wait { return body() }
+        dialer.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [self] in
+            whenAccepted(connection, handshakeEnd: start, body)
+        }
     }
 
     private func write(_ frames: ByteBuffer, to connection: SyslogConnection, _ number: Int) {
@@ -98,6 +127,8 @@ final class SyslogConnection: ChannelInboundHandler {
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    var tls: TLSHandler? { try? context?.pipeline.syncOperations.handler(type: TLSHandler.self) }
 
     func write(_ bytes: ByteBuffer, _ done: @escaping () -> Void) {
         guard let context else { return }

@@ -61,7 +61,8 @@ final class HookEvaluation {
     // MARK: Leases
 
     var needsLeaseKeys: Bool {
-        request.usesLeases && !chain.set.selects(request.rpc).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
+        if request.rpc == .leaseRevoke, !chain.set.auditorsOfLeaseKeys.isEmpty { return true }
+        return request.usesLeases && !chain.set.selects(request.rpc).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
     }
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
@@ -314,11 +315,14 @@ final class HookEvaluation {
         return chain.set[call.plugin]?.shared.statistics(of: call.function, call.hook)
     }
 
-    /// Records and metrics describe only what the client sent. The hooks see an import as a snapshot, so it
-    /// gets its own kind back here.
+    /// Records and metrics describe only what the client sent, and the keys that it revokes. The hooks see an import as a
+    /// snapshot, so it gets its own kind back here.
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()
+        if request.rpc == .leaseRevoke, let attached = leases?[request.lease]?.attached {
+            audited.showRevokedKeys(attached.keys, count: attached.count)
+        }
         if hasRunScript, let own = script?.call.request {
             audited.rpc = own.rpc
             audited.ops = own.ops + audited.ops

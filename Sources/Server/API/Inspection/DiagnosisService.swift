@@ -79,7 +79,10 @@ final class DiagnosisService {
             // The audit has it as a login, without the password.
             let login = Etcdserverpb_AuthenticateRequest.with { $0.name = wanted.name }
             request.trail = login.encoded.withUnsafeBytes { path.gate?.trail(request.call, .authenticate, $0) }
+        } else {
+            request.trail = trail(of: request.call, inSession: wanted.session)
         }
+        request.trail?.describe(nil, [("emergency", .boolean(true))])
         lacksQuorum { [self] isEmergency in
             guard isEmergency else { return request.reject(.hasQuorum) }
             guard wanted.session.isEmpty else {
@@ -102,6 +105,18 @@ final class DiagnosisService {
                     request.reject(status)
                 }
             }
+        }
+    }
+
+    /// The audit has each use of a session as a diagnosis by the user who has begun it.
+    private func trail(of call: ServerCall, inSession session: String) -> AuditTrail? {
+        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+        switch sessions.proof(of: session) {
+        case .user(let caller): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
+        case .plugins(let identity, _):
+            let known = PluginIdentity(user: identity.user, roles: identity.roles, peer: "\(call.peer)", source: .plugin)
+            return path.gate?.trail(call, .diagnose, empty, known: known)
+        case nil: return path.gate?.trail(call, .diagnose, empty, isAllowed: false)
         }
     }
 
@@ -129,7 +144,7 @@ final class DiagnosisService {
     private func isValid(_ proof: EmergencySessions.Proof) -> Bool {
         switch proof {
         case .user(let caller): return path.access.isAuthEnabled && path.access.user(caller)?.permissions.isRoot == true
-        case .plugins(let generation): return !path.access.isAuthEnabled && path.gate?.generation == generation
+        case .plugins(_, let generation): return !path.access.isAuthEnabled && path.gate?.generation == generation
         }
     }
 
@@ -153,7 +168,7 @@ final class DiagnosisService {
                     result.flatMap { identity, _ in
                         if auth.isEnabled { return asUser(AuthName(identity.user)) }
                         return gate.mayAdminister(identity)
-                            ? .success(.plugins(generation: generation)) : .failure(.permissionDenied)
+                            ? .success(.plugins(identity, generation: generation)) : .failure(.permissionDenied)
                     })
             }
         }

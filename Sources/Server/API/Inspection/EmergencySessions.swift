@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftPluginRuntime
 import MoonraftStateMachine
 import Synchronization
 
@@ -8,7 +9,7 @@ final class EmergencySessions: Sendable {
     /// What has made the user an administrator. A session ends when that changes.
     enum Proof {
         case user(Caller)
-        case plugins(generation: UInt64)
+        case plugins(PluginIdentity, generation: UInt64)
     }
 
     /// A further session ends the oldest.

@@ -29,7 +29,7 @@ final class CallTrace: CallObserver {
             [
                 ("rpc.system", .text("grpc")), ("rpc.service", .text(method.service)),
                 ("rpc.method", .text(method.name)),
-                ("client.address", .text("\(call.peer)")),
+                ("client.address", .text(call.peer.host)),
             ])
         trace = Trace(context, root: root)
         if context.parentID != 0, let state = call.metadata.string("tracestate"), state.utf8.count <= Self.maxStateBytes

@@ -70,6 +70,11 @@ enum MetricsEndpoint {
             "grpc_server_handled_total", .counter,
             "Total number of RPCs completed on the server, regardless of success or failure.")
         for (series, index) in handledSeries { out.sample(series, value(rpc.handled, index)) }
+        for method in Method.allCases where value(rpc.rejectedByPolicy, method.rawValue) > 0 {
+            out.sample(
+                "grpc_server_handled_total", labels: [("grpc_code", "RejectedByPolicy")] + method.labels,
+                value(rpc.rejectedByPolicy, method.rawValue))
+        }
         byMethod(
             "grpc_server_msg_received_total", "Total number of RPC stream messages received on the server.",
             rpc.messagesReceived)

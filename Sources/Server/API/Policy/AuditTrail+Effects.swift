@@ -1,6 +1,7 @@
 // Adds the effects of a request to its audit record. They come from the response and the command's result.
 
 import MoonraftKVCodec
+import MoonraftMVCC
 import MoonraftPluginRuntime
 import MoonraftStateMachine
 import MoonraftWire
@@ -17,6 +18,7 @@ extension AuditTrail {
         switch record.request.rpc {
         case .txn: result.body.withUnsafeBytes(ran)
         case .deleteRange: record.deleted = result.body.withUnsafeBytes { try? TxnEffects.deleted($0) }
+        case .leaseRevoke: revoked(result.events)
         case .pluginPush:
             if let pushed = try? Moonraftpb_PluginPutSetResponse(serializedBytes: result.body) {
                 describe("set \(pushed.number)", outbox.node.details(ofSet: pushed.number))
@@ -29,6 +31,16 @@ extension AuditTrail {
             }
         default: break
         }
+    }
+
+    private func revoked(_ batch: EventBatch?) {
+        var keys: [[UInt8]] = []
+        if let batch {
+            for (position, event) in batch.events.enumerated() where batch.author(of: position) == nil {
+                keys.append(Array(batch.bytes[event.key]))
+            }
+        }
+        record.request.showRevokedKeys(keys, count: keys.count)
     }
 
     /// Records which operations of a transaction ran.

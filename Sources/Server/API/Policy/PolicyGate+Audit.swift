@@ -37,7 +37,10 @@ extension PolicyGate {
         let hasFailed = decided.records.contains { $0.verdict == .error }
         // The id of a request also leads to the errors of its scripts.
         let isRecorded = needs != (.none, .none) || hasFailed
-        let needsTrail = (isRecorded && decided.hasChanges) || decided.statistics != nil
+        // Only its result says for certain which keys a revocation deletes, and so which plugins want it.
+        let wantsResult =
+            needs.completed != .none || (request.rpc == .leaseRevoke && plugins.set.selects(request.rpc).contains(.audit))
+        let needsTrail = wantsResult || (isRecorded && decided.hasChanges) || decided.statistics != nil
         guard isRecorded || needsTrail else { return (nil, nil) }
 
         let now = Instant.now
@@ -60,9 +63,9 @@ extension PolicyGate {
         }
         var trail: AuditTrail?
         // A rejection shows its id even if no plugin wants the result.
-        if needs.completed != .none || needsTrail || rejection != nil {
+        if needsTrail || rejection != nil {
             trail = AuditTrail(
-                outbox, record, admittedAt: now, isWanted: needs.completed != .none, isRecorded: isRecorded)
+                outbox, record, admittedAt: now, isWanted: wantsResult, isRecorded: isRecorded)
             trail?.statistics = decided.statistics
         }
         if needs.decided == .none { return (nil, trail) }
@@ -96,10 +99,12 @@ extension PolicyGate {
     /// rejected before its hooks. The call does not wait for its record, so a broken audit plugin can still be
     /// replaced.
     ///
-    /// - Parameter asksPlugins: whether the `authn` hooks may run to identify the caller.
+    /// - Parameters:
+    ///   - asksPlugins: whether the `authn` hooks may run to identify the caller.
+    ///   - known: the caller, if the service has identified it.
     func trail(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil,
-        isAllowed: Bool = true, asksPlugins: Bool = false
+        isAllowed: Bool = true, asksPlugins: Bool = false, known: PluginIdentity? = nil
     ) -> AuditTrail? {
         refreshIfReloaded()
         // The activated set may contain the first audit plugin, which must record the requester.
@@ -109,7 +114,7 @@ extension PolicyGate {
         let isCostly = method == .txn && DecodingCost(message, of: .txn) == .manyFields
         var request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
         if Method(call) == .dryRun { request = request.asDryRun }
-        let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)
+        let identity = known ?? auditedIdentity(call, method, user, asksPlugins: asksPlugins)
         let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
         guard isWanted || isNeeded else { return nil }
         var record = newRecord(request, identity, traceID: call.trace?.id)

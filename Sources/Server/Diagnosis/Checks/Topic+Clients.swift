@@ -159,9 +159,9 @@ extension Topic {
                             "MoonraftRequestsFail", .warning, for: "5m",
                             """
                             sum by (job, instance, grpc_service, grpc_method) (
-                            rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
-                            or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
-                            unless on (job, instance) moonraft_plugin_denies_total > 0)) > 0.05 * sum by (job, instance,
+                            rate(grpc_server_handled_total{grpc_code=~
+                            "Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss|ResourceExhausted|FailedPrecondition"}[5m]))
+                            > 0.05 * sum by (job, instance,
                             grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
                             """,
                             summary:

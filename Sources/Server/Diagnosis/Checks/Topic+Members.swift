@@ -34,8 +34,8 @@ extension Topic {
                         Alert(
                             "MoonraftNoQuorum", .critical, for: "1m",
                             """
-                            2 * sum without (instance) (up{job=~".*(moonraft|etcd).*"}) <= count without (instance)
-                            (up{job=~".*(moonraft|etcd).*"})
+                            2 * sum by (job) (up{job=~".*(moonraft|etcd).*"}) <= count by (job)
+                            (up{job=~".*(moonraft|etcd).*"}) unless on (job) etcd_server_has_leader == 1
                             """,
                             summary: "No majority of the members responds, so nothing can be written.")
                     ]),
@@ -199,7 +199,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftLeaderChanges", .warning,
-                            "max without (instance) (increase(etcd_server_leader_changes_seen_total[15m])) > 3",
+                            "max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3",
                             summary: #"The leader changed {{ printf "%.0f" $value }} times in 15 minutes."#)
                     ]),
                 Check(

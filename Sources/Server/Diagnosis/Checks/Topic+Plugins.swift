@@ -122,7 +122,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftPluginMissedKeys", .warning,
-                            "max without (instance) (moonraft_plugin_missed_ends) > 0",
+                            "max by (job, plugin) (moonraft_plugin_missed_ends) > 0",
                             summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}.")
                     ])
             ]),

@@ -355,15 +355,15 @@ extension Topic {
                         Alert(
                             "MoonraftBackupsMissing", .critical, for: "10m",
                             """
-                            time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
-                            without (instance) (moonraft_backup_interval_seconds)
+                            time() - max by (job) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
+                            by (job) (moonraft_backup_interval_seconds)
                             """,
                             summary: "The newest backup was made {{ $value | humanizeDuration }} ago."),
                         Alert(
                             "MoonraftArchiveLate", .critical, for: "5m",
                             """
-                            time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds) > max without
-                            (instance) (moonraft_backup_max_age_seconds)
+                            time() - max by (job) (moonraft_backup_restorable_timestamp_seconds) > max by
+                            (job) (moonraft_backup_max_age_seconds)
                             """,
                             summary: "The newest restorable point is {{ $value | humanizeDuration }} old."),
                     ]),

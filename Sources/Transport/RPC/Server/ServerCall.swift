@@ -165,7 +165,11 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
             status = RPCStatus(.cancelled, "context canceled")
         }
         if entry != nil {
-            loop.statistics.handled[method.rawValue * 17 + Int(code.rawValue)] &+= 1
+            if code == .failedPrecondition || code == .resourceExhausted, status.plugin != nil {
+                loop.statistics.rejectedByPolicy[method.rawValue] &+= 1
+            } else {
+                loop.statistics.handled[method.rawValue * 17 + Int(code.rawValue)] &+= 1
+            }
         }
         dropOutput()
         dropInput()

@@ -17,6 +17,9 @@ package struct ServerStatistics: Sendable {
     package var started: [UInt64]
     /// Calls ended, at `method * 17 + code`.
     package var handled: [UInt64]
+    /// Calls that a plugin has rejected with a code that etcd uses for its own faults, by method number. They are not in
+    /// `handled`, because alerts for etcd would take a working policy for a failing cluster.
+    package var rejectedByPolicy: [UInt64]
     /// Messages received and sent, by method number.
     package var messagesReceived: [UInt64]
     package var messagesSent: [UInt64]
@@ -25,6 +28,7 @@ package struct ServerStatistics: Sendable {
     init(methodCount: Int) {
         started = Array(repeating: 0, count: methodCount)
         handled = Array(repeating: 0, count: methodCount * 17)
+        rejectedByPolicy = Array(repeating: 0, count: methodCount)
         messagesReceived = Array(repeating: 0, count: methodCount)
         messagesSent = Array(repeating: 0, count: methodCount)
         durations = CallDurations(methodCount: methodCount)
@@ -43,6 +47,7 @@ package struct ServerStatistics: Sendable {
         unknownMethods &+= other.unknownMethods
         Self.add(&started, other.started)
         Self.add(&handled, other.handled)
+        Self.add(&rejectedByPolicy, other.rejectedByPolicy)
         Self.add(&messagesReceived, other.messagesReceived)
         Self.add(&messagesSent, other.messagesSent)
         durations.add(other.durations)

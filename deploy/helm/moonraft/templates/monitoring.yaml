@@ -20,7 +20,7 @@ spec:
   endpoints:
     - port: metrics
       interval: {{ .interval }}
-      # The rules expect one job for each cluster, with "moonraft" in its name, whose members differ only in `instance`.
+      # The rules expect one job for each cluster, with "moonraft" in its name.
       relabelings:
         - {action: replace, targetLabel: job, replacement: moonraft/{{ $.Release.Namespace }}/{{ $name }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
