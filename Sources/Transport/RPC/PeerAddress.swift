@@ -23,7 +23,9 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
     }
 
     /// The address without its port. All clients of Unix sockets have the same one.
-    package var host: String { isAdminSocket ? description : socketAddress?.ipAddress.map(Self.withoutMapping) ?? "unix" }
+    package var host: String {
+        isAdminSocket ? description : socketAddress?.ipAddress.map(Self.withoutMapping) ?? "unix"
+    }
 
     /// A listener on all addresses sees IPv4 clients as `::ffff:192.0.2.1`.
     private static func withoutMapping(_ host: String) -> String {

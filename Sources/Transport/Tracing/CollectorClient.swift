@@ -3,10 +3,6 @@ import MoonraftFormats
 
 /// Sends spans to a collector, by gRPC or by HTTP. It blocks, and belongs to one thread.
 final class CollectorClient {
-    struct Failure: Error {
-        let reason: String
-    }
-
     private static let maxResponseBytes = 64 << 10
 
     private let options: TracingOptions
@@ -22,8 +18,8 @@ final class CollectorClient {
     deinit { if let curl { moonraft_curl_free(curl) } }
 
     /// - Returns: the number of spans that the collector has rejected.
-    func export(_ message: [UInt8]) throws(Failure) -> Int {
-        var reasons: [String] = []
+    func export(_ message: [UInt8]) throws(CollectorFailure) -> Int {
+        var failures: [CollectorFailure] = []
         for route in routes {
             do {
                 let response = try send(message, route)
@@ -31,14 +27,16 @@ final class CollectorClient {
                 return Int(
                     clamping: (try? Otlp_ExportResponse(serializedBytes: response))?.partialSuccess.rejectedSpans ?? 0)
             } catch {
-                reasons.append("\(route.isGRPC ? "gRPC" : "HTTP"): \(error.reason)")
+                var failure = error
+                failure.reason = "\(route.isGRPC ? "gRPC" : "HTTP"): \(error.reason)"
+                failures.append(failure)
             }
         }
-        throw Failure(reason: reasons.joined(separator: "; "))
+        throw CollectorFailure(all: failures)
     }
 
-    private func send(_ message: [UInt8], _ route: TracingOptions.Route) throws(Failure) -> [UInt8] {
-        guard let curl else { throw Failure(reason: "libcurl cannot start") }
+    private func send(_ message: [UInt8], _ route: TracingOptions.Route) throws(CollectorFailure) -> [UInt8] {
+        guard let curl else { throw CollectorFailure(reason: "libcurl cannot start") }
         var lines = options.headers.map { "\($0): \($1)" }
         var body = message
         if route.isGRPC {
@@ -57,10 +55,15 @@ final class CollectorClient {
 
         let response = moonraft_curl_send(
             curl, "POST", route.url, body, body.count, Self.maxResponseBytes, options.timeoutSeconds)
-        guard response.status != 0 else { throw Failure(reason: String(cString: response.error)) }
-        guard (200..<300).contains(response.status) else { throw Failure(reason: "status \(response.status)") }
-        guard !route.isGRPC || response.grpc_status == 0 else { throw Failure(reason: "code \(response.grpc_status)") }
-        return Array(
-            UnsafeRawBufferPointer(start: response.body, count: response.count).dropFirst(route.isGRPC ? 5 : 0))
+        guard response.status != 0 else { throw CollectorFailure(reason: String(cString: response.error)) }
+        let content = UnsafeRawBufferPointer(start: response.body, count: response.count)
+        guard (200..<300).contains(response.status) else {
+            throw CollectorFailure(
+                httpStatus: response.status, retryAfterSeconds: response.retry_after_seconds, body: content)
+        }
+        guard !route.isGRPC || response.grpc_status == 0 else {
+            throw CollectorFailure(grpcCode: Int(response.grpc_status))
+        }
+        return Array(content.dropFirst(route.isGRPC ? 5 : 0))
     }
 }

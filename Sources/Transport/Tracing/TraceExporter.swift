@@ -16,7 +16,7 @@ package final class TraceExporter: Sendable {
     /// The pause between two batches that are not full.
     private static let batchDelay = Duration.milliseconds(500)
     private static let maxAttempts = 3
-    private static let retryDelay = Duration.seconds(1)
+    private static let retryDelays = Backoff(first: .seconds(1), max: .seconds(2))
     /// How long a member that stops waits for its collector.
     private static let stopTimeout = Duration.seconds(2)
 
@@ -87,21 +87,33 @@ package final class TraceExporter: Sendable {
         if !isStopping.load(ordering: .relaxed) { wake.take(into: &signals, deadline: .now + time) }
     }
 
+    /// Unlike a pause, it does not end when a batch is full.
+    private func backOff(_ time: Duration) {
+        let end = Instant.now + time
+        while Instant.now < end, !isStopping.load(ordering: .relaxed) { pause(end - Instant.now) }
+    }
+
     private func send(_ batch: ArraySlice<Trace>, with client: CollectorClient) {
         let message = request(batch).encoded
         let count = batch.reduce(0) { $0 + $1.spanCount }
         var accepted = 0
+        var delays = Self.retryDelays
         for attempt in 1...Self.maxAttempts {
             do {
                 accepted = count - min(count, max(0, try client.export(message)))
                 if isFailing.exchange(false, ordering: .relaxed) { report(.note(.info, "traces are exported again")) }
                 break
             } catch {
-                if attempt < Self.maxAttempts {
-                    pause(Self.retryDelay)
-                } else if !isFailing.exchange(true, ordering: .relaxed) {
+                if error.isRetryable, attempt < Self.maxAttempts {
+                    backOff(max(error.retryAfter, delays.next() * Double.random(in: 0.5...1)))
+                    if !isStopping.load(ordering: .relaxed) { continue }
+                }
+                if !isFailing.exchange(true, ordering: .relaxed) {
                     report(.note(.warning, "traces cannot be exported: \(error.reason)"))
                 }
+                // The collector's wish also holds for the next batch.
+                backOff(error.retryAfter)
+                break
             }
         }
         exportedSpans.add(accepted, ordering: .relaxed)

@@ -20,6 +20,7 @@ from cluster import Cluster
 from console_pages import show, sign_in
 from gateway import ask, b64, dial
 from harness import eventually, failure, moonctl_binary, run
+from live_files import lines_in
 from plugin_files import Plugins
 from production import Production
 from stalled_disk import fault, library  # noqa: F401
@@ -240,6 +241,11 @@ def test_a_lost_quorum_lets_an_administrator_see_diagnostics_and_no_key(cluster)
         diagnosis = emergency(**root, request={"history_seconds": 900})[1]
         assert not [row for row in diagnosis["observations"]["hour"]["rows"] if row.get("kind") == "PREFIX"]
         assert '"key"' not in json.dumps(diagnosis)
+        assert emergency(session=diagnosis["session"])[0] == 200
+        eventually(lambda: {("authenticate", "root", 0), ("status", "root", 0), ("status", None, 16)} <= {
+            (record["rpc"], record.get("user", record.get("name")), record["code"])
+            for record in map(json.loads, lines_in(survivor.data / "sinks/audit", "audit.jsonl"))
+            if record.get("details", {}).get("emergency")}, 20)
         with survivor.stranger() as stranger:
             stranger.metadata = bearing(diagnosis["session"])
             assert failure(stranger.get, b"/private/name", serializable=True, timeout=15)

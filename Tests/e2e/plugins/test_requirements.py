@@ -224,6 +224,10 @@ def test_a_rejection_is_logged_counted_and_audited(guarded):
     page = urllib.request.urlopen(member.url + "/metrics", timeout=10).read().decode()
     denies = [text for text in page.splitlines() if text.startswith("moonraft_plugin_denies_total") and 'quota"' in text]
     assert any(float(text.split()[-1]) >= 1 for text in denies), denies
+    # The alerts of etcd's mixin take ResourceExhausted for a fault.
+    codes = {text.split('"')[1] for text in page.splitlines()
+             if text.startswith("grpc_server_handled_total") and float(text.split()[-1])}
+    assert "RejectedByPolicy" in codes and "ResourceExhausted" not in codes
 
     def refusals():
         lines = lines_in(member.directory, "audit.log")

@@ -84,7 +84,9 @@ struct RemoteSinkOptions {
             case "severity": severity = try Self.place(pair, in: SyslogFormat.severities)
             case "max_message": maxBytes = Int(try Self.number(pair, SyslogFormat.sizes))
             case "framing":
-                guard case .tcp = target.transport else { throw HostError("framing needs a server with tcp:// or tls://") }
+                guard case .tcp = target.transport else {
+                    throw HostError("framing needs a server with tcp:// or tls://")
+                }
                 let all = SyslogTarget.Framing.allCases
                 target.framing = all[Int(try Self.place(pair, in: all.map(\.rawValue)))]
             case "program": program = try Self.string(pair)

@@ -73,7 +73,9 @@ final class SyslogStream: ExportTransport {
     /// Calls `body` once the server has had its time to refuse a new connection, and never if it does.
     ///
     /// - Parameter handshakeEnd: nil until this side's handshake has ended.
-    private func whenAccepted(_ connection: SyslogConnection, handshakeEnd: NIODeadline? = nil, _ body: @escaping () -> Void) {
+    private func whenAccepted(
+        _ connection: SyslogConnection, handshakeEnd: NIODeadline? = nil, _ body: @escaping () -> Void
+    ) {
         guard connection.isOpen else { return }
         let now = dialer.loop.now
         let tls = connection.tls

@@ -62,7 +62,8 @@ final class HookEvaluation {
 
     var needsLeaseKeys: Bool {
         if request.rpc == .leaseRevoke, !chain.set.auditorsOfLeaseKeys.isEmpty { return true }
-        return request.usesLeases && !chain.set.selects(request.rpc).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
+        return request.usesLeases
+            && !chain.set.selects(request.rpc).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
     }
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }

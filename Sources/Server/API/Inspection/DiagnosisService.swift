@@ -114,7 +114,8 @@ final class DiagnosisService {
         switch sessions.proof(of: session) {
         case .user(let caller): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
         case .plugins(let identity, _):
-            let known = PluginIdentity(user: identity.user, roles: identity.roles, peer: "\(call.peer)", source: .plugin)
+            let known = PluginIdentity(
+                user: identity.user, roles: identity.roles, peer: "\(call.peer)", source: .plugin)
             return path.gate?.trail(call, .diagnose, empty, known: known)
         case nil: return path.gate?.trail(call, .diagnose, empty, isAllowed: false)
         }

@@ -39,7 +39,8 @@ extension PolicyGate {
         let isRecorded = needs != (.none, .none) || hasFailed
         // Only its result says for certain which keys a revocation deletes, and so which plugins want it.
         let wantsResult =
-            needs.completed != .none || (request.rpc == .leaseRevoke && plugins.set.selects(request.rpc).contains(.audit))
+            needs.completed != .none
+            || (request.rpc == .leaseRevoke && plugins.set.selects(request.rpc).contains(.audit))
         let needsTrail = wantsResult || (isRecorded && decided.hasChanges) || decided.statistics != nil
         guard isRecorded || needsTrail else { return (nil, nil) }
 
