@@ -10,8 +10,8 @@ groups:
     rules:
       - alert: MoonraftNoQuorum
         expr: >
-          2 * sum without (instance) (up{job=~".*(moonraft|etcd).*"}) <= count without (instance)
-          (up{job=~".*(moonraft|etcd).*"})
+          2 * sum by (job) (up{job=~".*(moonraft|etcd).*"}) <= count by (job)
+          (up{job=~".*(moonraft|etcd).*"}) unless on (job) etcd_server_has_leader == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -66,7 +66,7 @@ groups:
           runbook_url: docs/operating/runbook.md#the-cluster-serves-no-clients-yet
 
       - alert: MoonraftLeaderChanges
-        expr: max without (instance) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "The leader changed {{ printf \"%.0f\" $value }} times in 15 minutes."
@@ -273,8 +273,8 @@ groups:
 
       - alert: MoonraftBackupsMissing
         expr: >
-          time() - max without (instance) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
-          without (instance) (moonraft_backup_interval_seconds)
+          time() - max by (job) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
+          by (job) (moonraft_backup_interval_seconds)
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -283,8 +283,8 @@ groups:
 
       - alert: MoonraftArchiveLate
         expr: >
-          time() - max without (instance) (moonraft_backup_restorable_timestamp_seconds) > max without
-          (instance) (moonraft_backup_max_age_seconds)
+          time() - max by (job) (moonraft_backup_restorable_timestamp_seconds) > max by
+          (job) (moonraft_backup_max_age_seconds)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -366,7 +366,7 @@ groups:
           runbook_url: docs/operating/runbook.md#a-plugin-is-slow
 
       - alert: MoonraftPluginMissedKeys
-        expr: max without (instance) (moonraft_plugin_missed_ends) > 0
+        expr: max by (job, plugin) (moonraft_plugin_missed_ends) > 0
         labels: {severity: warning}
         annotations:
           summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}."
@@ -497,9 +497,9 @@ groups:
       - alert: MoonraftRequestsFail
         expr: >
           sum by (job, instance, grpc_service, grpc_method) (
-          rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
-          or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
-          unless on (job, instance) moonraft_plugin_denies_total > 0)) > 0.05 * sum by (job, instance,
+          rate(grpc_server_handled_total{grpc_code=~
+          "Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss|ResourceExhausted|FailedPrecondition"}[5m]))
+          > 0.05 * sum by (job, instance,
           grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
         for: 5m
         labels: {severity: warning}
