@@ -6,8 +6,8 @@ import Synchronization
 /// The destination of log records: one or more file descriptors. Each record is written with one system call.
 ///
 /// A record longer than ``maxRecordBytes`` is truncated and marked. Nothing is queued: a record that cannot be
-/// written (a full disk, a closed pipe) is dropped and counted, so logging never grows memory. Thread-safe; lines never
-/// interleave.
+/// written (a full disk, a pipe that is closed or stays full) is dropped and counted, so logging never grows memory.
+/// Thread-safe; lines never interleave.
 package final class LogOutput: Sendable {
     package struct OpenError: Error, Equatable, CustomStringConvertible {
         package let description: String
@@ -15,12 +15,15 @@ package final class LogOutput: Sendable {
 
     /// The longest line that is written, in bytes, including its newline.
     package static let maxRecordBytes = 16 << 10
+    /// How long a record waits for room in a pipe. Audit records on standard output can fill the pipe of the log.
+    private static let maxWaitMilliseconds: Int32 = 250
 
     /// Set once. Invariant: never empty.
     private let descriptors: [Int32]
     /// Descriptors that this object opened and must close.
     private let owned: [Int32]
-    private let lock = Mutex(())
+    /// The outputs that have dropped their last record. No record waits for them. The lock also orders the writes.
+    private let failing = Mutex(Set<Int32>())
     private let dropped = Atomic<Int>(0)
 
     /// Opens the outputs named in the configuration: "default" and "stderr", "stdout", or paths to append to.
@@ -57,8 +60,12 @@ package final class LogOutput: Sendable {
     package var droppedRecords: Int { dropped.load(ordering: .relaxed) }
 
     func write(_ line: [UInt8]) {
-        lock.withLock { _ in
-            for descriptor in descriptors where !Self.write(line, to: descriptor) {
+        failing.withLock { failing in
+            for descriptor in descriptors {
+                let wait = failing.remove(descriptor) == nil ? Self.maxWaitMilliseconds : 0
+                var request = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+                if poll(&request, 1, wait) != 0, Self.write(line, to: descriptor) { continue }
+                failing.insert(descriptor)
                 dropped.wrappingAdd(1, ordering: .relaxed)
             }
         }
