@@ -55,7 +55,7 @@ let package = Package(
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         .target(
             name: "CMoonraftCurl", path: "Sources/System/CCurl",
-            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat")]),
+            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat"), .linkedLibrary("z")]),
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
         .systemLibrary(name: "CMoonraftLZ4", path: "Sources/System/CLZ4"),
@@ -218,9 +218,9 @@ let package = Package(
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftHTTPClient", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads", deque, nio,
-                nioHTTP1, nioPosix,
+                "CMoonraftCurl", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS",
+                "MoonraftDisk", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads", deque, nio,
+                nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),

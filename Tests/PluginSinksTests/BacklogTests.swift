@@ -50,7 +50,7 @@ import Testing
         let backlog = MemoryBacklog()
         try add(Array(repeating: "line", count: 5_000), to: backlog)
         #expect(backlog.isFull)
-        #expect(backlog.drop(try #require(backlog.first(10, bytes: 1_000))))
+        #expect(backlog.drop(try #require(backlog.first(10, bytes: 1_000, after: 0))))
         #expect(!backlog.isFull)
         #expect(backlog.clear() == 4_990)
     }
@@ -105,11 +105,11 @@ import Testing
     @Test func aBatchFromBeforeAClearanceDropsNothing() throws {
         let backlog = MemoryBacklog()
         try add(["old"], to: backlog)
-        let old = try #require(backlog.first(1, bytes: 100))
+        let old = try #require(backlog.first(1, bytes: 100, after: 0))
         #expect(backlog.clear() == 1)
         try add(["new"], to: backlog)
         #expect(!backlog.drop(old))
-        #expect(lines(backlog.first(1, bytes: 100)) == ["new"])
+        #expect(lines(backlog.first(1, bytes: 100, after: 0)) == ["new"])
     }
 
     @Test func memoryIsFullBeforeItRejects() throws {

@@ -4,8 +4,6 @@
 import Foundation
 import MoonraftCryptography
 import MoonraftText
-import NIOCore
-import NIOHTTP1
 import Testing
 
 @testable import MoonraftPluginSinks
@@ -20,11 +18,12 @@ import Testing
         try Array((line + "\n").utf8).withUnsafeBytes { try backlog.append($0, count: 1) }
     }
 
-    @Test func batchesShrinkAfterFailuresAndGrowBackToTheirLimit() {
+    @Test func batchesShrinkAfterTimeoutsAndGrowBackToTheirLimit() {
         var pace = ExportPacer(maxLines: 10, patience: 0)
         var sizes: [Int] = []
         for isReceived in [false, false, false, false, true, true, true, true] {
-            _ = pace.next(after: isReceived ? .received(pace.lines) : away, of: pace.lines, now: 0, jitter: 0)
+            _ = pace.next(
+                after: isReceived ? .received(pace.lines) : .unanswered("slow"), of: pace.lines, now: 0, jitter: 0)
             sizes.append(pace.lines)
         }
         #expect(sizes == [5, 2, 1, 1, 2, 4, 8, 10])
@@ -40,8 +39,8 @@ import Testing
         #expect(abs(seconds - expected) < 1e-9)
     }
 
-    @Test func patienceStartsAgainAfterAnyResponseAndAfterGivingUp() {
-        for between: ExportOutcome in [.received(1), .rejected("no"), away] {
+    @Test func patienceStartsAgainAfterAnyAcceptanceAndAfterGivingUp() {
+        for between: ExportOutcome in [.received(1), .mixed([.accepted, .rejected("no")], after: nil), away] {
             var pace = ExportPacer(maxLines: 1, patience: 60)
             _ = pace.next(after: away, of: 1, now: 0, jitter: 0.5)
             _ = pace.next(after: between, of: 1, now: 60, jitter: 0.5)
@@ -98,6 +97,21 @@ import Testing
         #expect(lines.joined(separator: " ") == expected)
     }
 
+    @Test func linesAreReadAheadAndDroppedAcrossFiles() throws {
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        let memory = MemoryBacklog()
+        for (name, text) in [("1.lines", "a\nb\n"), ("2.lines", "c\nd\n")] {
+            try Data(text.utf8).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
+            try Array(text.utf8).withUnsafeBytes { try memory.append($0, count: 2) }
+        }
+        for backlog in [memory, try SpoolBacklog(directory: directory, maxBytes: 100)] as [any Backlog] {
+            #expect(try backlog.first(1, bytes: 100, after: 4)?.bytes == Array("c\n".utf8))
+            #expect(try backlog.first(1, bytes: 100, after: 8) == nil)
+            #expect(backlog.drop(ExportBatch(bytes: Array("a\nb\nc\n".utf8), count: 3)))
+            #expect(try backlog.first(9, bytes: 100)?.bytes == Array("d\n".utf8))
+        }
+    }
+
     @Test func onlyLinesThatACrashWouldLoseHoldBackAFeed() {
         for isVolatile in [true, false] {
             let delivery = SinkDelivery(name: "out", isVolatile: isVolatile)
@@ -113,11 +127,15 @@ import Testing
         let url = try SinkURL("http://h/a")
         var found: [String: [Int]] = [:]
         for status in 100..<600 {
-            let head = HTTPResponseHead(
-                version: .http1_1, status: .init(statusCode: status), headers: ["Location": "/b", "Retry-After": "-1"])
-            switch WebhookOutcome(head, from: url, of: 3) {
+            let outcome =
+                (300..<400).contains(status)
+                ? WebhookOutcome(redirect: status, to: "/b", from: url)
+                : .final(ExportOutcome(status: status, explanation: "", retryAfter: nil, of: 3))
+            switch outcome {
+            case .final(.throttled): found["throttled", default: []].append(status)
+            case .final(.unanswered): found["slow", default: []].append(status)
             case .final(.received(3)): found["received", default: []].append(status)
-            case .final(.rejected): found["refused", default: []].append(status)
+            case .final(.rejected), .final(.tooLarge): found["refused", default: []].append(status)
             case .redirect: found["followed", default: []].append(status)
             case .final(.failed(_, after: nil)): break
             default: found["other", default: []].append(status)
@@ -125,6 +143,7 @@ import Testing
         }
         let expected: [String: [Int]] = [
             "received": Array(200...299), "refused": [400, 413, 415, 422], "followed": [307, 308],
+            "throttled": [429], "slow": [408, 504],
         ]
         #expect(found == expected)
     }
@@ -133,25 +152,20 @@ import Testing
         var target = WebhookTarget(url: try SinkURL("http://h:443/in"))
         target.isCloudEvents = false
         target.headers = [.init(name: "User-Agent", value: "mine"), .init(name: "X-Team", value: "a")]
-        let request = WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, nil)
-        #expect(String(buffer: request.body) == "[1]")
-        let headers = request.head(to: target.url, seconds: 1).headers.map { "\($0.name.lowercased()): \($0.value)" }
-        #expect(
-            headers.sorted() == [
-                "content-length: 3", "content-type: application/json", "host: h:443", "user-agent: mine", "x-team: a",
-            ])
+        let request = try WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, seconds: 1)
+        #expect(request.body == Array("[1]".utf8))
+        #expect(request.headers == ["content-type": "application/json", "user-agent": "mine", "x-team": "a"])
     }
 
     @Test func aPlainSecretSignsAsItIsAndTheIdFollowsTheBody() throws {
         let secret = Array("secretAAAA".utf8)
-        let target = WebhookTarget(url: try SinkURL("http://h"))
-        let request = WebhookRequest(
-            ExportBatch(bytes: Array("1\n".utf8), count: 1), target, WebhookRequest.key(secret))
-        let headers = request.head(to: target.url, seconds: 5).headers
+        var target = WebhookTarget(url: try SinkURL("http://h"))
+        target.signingKey = secret
+        let headers = try WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, seconds: 5).headers
         let id = "msg_" + Hex.encode(HashFunction.sha256.hash(Array("[1]".utf8)).bytes.prefix(16))
-        #expect(headers["webhook-id"] == [id])
+        #expect(headers["webhook-id"] == id)
         let code = Base64.encode(HMACKey(.sha256, secret).code(Array("\(id).5.[1]".utf8)).bytes)
-        #expect(headers["webhook-signature"] == ["v1,\(code)"])
+        #expect(headers["webhook-signature"] == "v1,\(code)")
     }
 
     @Test func addressesHaveTheirStandardPorts() throws {

@@ -86,6 +86,7 @@ import Testing
         try write(["a", "b"])
         let steps: [(String, ExportOutcome)] = [
             ("a\nb\n", .rejected("HTTP 400")), ("a\n", .rejected("HTTP 400")), ("b\n", .received(1)),
+            ("a\n", .rejected("HTTP 400")),
         ]
         for (batch, outcome) in steps {
             #expect(await nextBatch() == batch)
@@ -95,7 +96,7 @@ import Testing
         expected.accepted = 2
         expected.settled = 2
         expected.deadLetters = 1
-        expected.requests = 3
+        expected.requests = 4
         #expect(state == expected)
         #expect(try String(contentsOfFile: directory + "/dead.jsonl", encoding: .utf8) == "a\n")
         #expect(
@@ -105,11 +106,22 @@ import Testing
             ])
     }
 
+    @Test func aRejectedChangeHoldsItsFeedUntilTheReceiverKnowsOfTheGap() async throws {
+        try write([#"{"revision":7,"type":"put"}"#, "b"])
+        let ticket = SinkTicket([exporter.delivery])
+        _ = await nextBatch()
+        try await respond(.mixed([.rejected("no"), .accepted], after: nil))
+        #expect(await nextBatch() == #"{"from":7,"reason":"rejected","revision":7,"to":7,"type":"gap"}"# + "\n")
+        #expect(state.deadLetters == 1 && !ticket.isSettled)
+        try await respond(.received(1))
+        #expect(ticket.isSettled)
+    }
+
     @Test func aLineWaitsIfItCannotBecomeADeadLetter() async throws {
         try Data().write(to: URL(fileURLWithPath: directory))
-        try write(["a"])
-        #expect(await nextBatch() == "a\n")
-        try await respond(.rejected("HTTP 400"))
+        try write(["a", "b"])
+        #expect(await nextBatch() == "a\nb\n")
+        try await respond(.mixed([.accepted, .rejected("HTTP 400")], after: nil))
         #expect(state.waiting == 1 && state.deadLetters == 0 && state.problem != nil)
     }
 

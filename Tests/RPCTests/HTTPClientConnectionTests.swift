@@ -9,8 +9,8 @@ import Testing
 
 @Suite struct HTTPClientConnectionTests {
     /// The results of a request whose server sends `chunks` and then closes the connection.
-    private func results(_ chunks: String..., limit: Int = 1024, collectsBody: Bool = true) throws -> [String] {
-        let connection = HTTPClientConnection(maxResponseBytes: limit, collectsBody: collectsBody)
+    private func results(_ chunks: String..., limit: Int = 1024) throws -> [String] {
+        let connection = HTTPClientConnection(maxResponseBytes: limit)
         let channel = EmbeddedChannel(handlers: connection.makeHandlers())
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         var results: [String] = []
@@ -49,9 +49,5 @@ import Testing
         let limit = head.utf8.count + 2
         #expect(try results(head, "ok", limit: limit) == ["200 ok"])
         #expect(try results(head, "ok", "!", limit: limit) == [HTTPClientConnection.Failure.tooLong.description])
-    }
-
-    @Test func theHeadIsEnoughIfTheBodyIsNotWanted() throws {
-        #expect(try results("HTTP/1.1 202 Accepted\r\nContent-Length: 9\r\n\r\nok", collectsBody: false) == ["202 "])
     }
 }

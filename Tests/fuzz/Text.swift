@@ -62,7 +62,7 @@ func textHarnesses() throws -> [Harness] {
             _ = try TxnText.compare(input)
         },
         Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) { input in
-            let connection = HTTPClientConnection(maxResponseBytes: 4096, collectsBody: true)
+            let connection = HTTPClientConnection(maxResponseBytes: 4096)
             let channel = EmbeddedChannel(handlers: connection.makeHandlers())
             var result: Result<HTTPClientConnection.Response, any Error>?
             connection.send(HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")) { result = $0 }

@@ -19,7 +19,7 @@ package struct SinkURL: Sendable, Equatable {
         guard isSecure || url.scheme.lowercased() == "http" else {
             throw Problem(message: "must begin with http:// or https://")
         }
-        // A space or line break would change the request, and NIO sends what it gets.
+        // A space or line break would change the request.
         guard text.prefix(while: { $0 != "#" }).utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw Problem(message: "must be ASCII text without spaces; write other characters as %XX")
         }

@@ -23,23 +23,16 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
     }
 
     private let limit: ResponseLimit
-    private let collectsBody: Bool
     private var context: ChannelHandlerContext?
     private var completion: ((Result<Response, any Error>) -> Void)?
     /// The response that is being received.
     private var response: Response?
     private var failure: (any Error)?
     private var isOpen = true
-    private var isSending = false
-    /// Whether a response has arrived on this connection.
-    package private(set) var isUsed = false
 
-    /// - Parameters:
-    ///   - maxResponseBytes: a longer response, with its head, closes the connection.
-    ///   - collectsBody: if false, a request completes with the head of its response, so a slow body delays nothing.
-    package init(maxResponseBytes: Int, collectsBody: Bool) {
+    /// - Parameter maxResponseBytes: a longer response, with its head, closes the connection.
+    package init(maxResponseBytes: Int) {
         limit = ResponseLimit(maxResponseBytes)
-        self.collectsBody = collectsBody
     }
 
     /// The handlers for the pipeline, this one last.
@@ -50,9 +43,6 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
         ]
     }
 
-    /// Whether the next request can use this connection.
-    package var isFree: Bool { isOpen && !isSending && response == nil && completion == nil }
-
     package func send(
         _ head: HTTPRequestHead, body: ByteBuffer = ByteBuffer(),
         completion: @escaping (Result<Response, any Error>) -> Void
@@ -61,18 +51,9 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
         guard let context, isOpen else { return completion(.failure(failure ?? Failure.closed)) }
         self.completion = completion
         limit.receivedBytes = 0
-        isSending = true
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
-        context.writeAndFlush(wrapOutboundOut(.end(nil))).assumeIsolated().whenSuccess { self.isSending = false }
-    }
-
-    /// Closes the connection. A pending request never completes.
-    package func close() {
-        context?.eventLoop.assertInEventLoop()
-        isOpen = false
-        completion = nil
-        context?.close(promise: nil)
+        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
     }
 
     package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
@@ -82,14 +63,12 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
         switch unwrapInboundIn(data) {
         case .head(let head):
             response = Response(head: head)
-            isUsed = true
             if !head.isKeepAlive { isOpen = false }
-            if !collectsBody { complete(.success(Response(head: head))) }
         case .body(let chunk):
-            if collectsBody { response?.body += chunk.readableBytesView }
+            response?.body += chunk.readableBytesView
         case .end:
             // After a failure, the end of the connection is not the end of the body.
-            if let whole = response.take(), collectsBody, failure == nil { complete(.success(whole)) }
+            if let whole = response.take(), failure == nil { complete(.success(whole)) }
             if !isOpen { context.close(promise: nil) }
         }
     }

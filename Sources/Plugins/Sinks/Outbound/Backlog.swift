@@ -6,7 +6,9 @@ protocol Backlog: Sendable {
     /// Adds whole lines, each with its newline. When this returns, they are as durable as this backlog makes them.
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError)
     /// The first lines, which stay until they are dropped: at most `count`, and `bytes` unless a single line is larger.
-    func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch?
+    ///
+    /// - Parameter skipped: the bytes of whole lines that the caller has read already.
+    func first(_ count: Int, bytes: Int, after skipped: Int) throws(SinkError) -> ExportBatch?
     /// Drops the first lines. Returns false if they are gone already.
     func drop(_ batch: ExportBatch) -> Bool
     /// Drops everything, and returns the number of dropped lines.
@@ -17,6 +19,10 @@ protocol Backlog: Sendable {
     var isFull: Bool { get }
     /// Saves the receiver's position, so a restart continues there.
     func save()
+}
+
+extension Backlog {
+    func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch? { try first(count, bytes: bytes, after: 0) }
 }
 
 /// Keeps lines in memory. Feeds read lost events from the store's history again.
@@ -51,11 +57,15 @@ final class MemoryBacklog: Backlog {
         guard isAccepted else { throw SinkError("too many lines wait for the receiver") }
     }
 
-    func first(_ count: Int, bytes: Int) -> ExportBatch? {
+    func first(_ count: Int, bytes: Int, after skipped: Int) -> ExportBatch? {
         state.withLock { state in
             var batch = ExportBatch(epoch: state.epoch)
-            var offset = state.offset
+            var offset = state.offset + skipped
             for chunk in state.chunks {
+                if offset >= chunk.count {
+                    offset -= chunk.count
+                    continue
+                }
                 let before = batch.bytes.count
                 chunk.withUnsafeBytes { batch.add($0[offset...], count, bytes) }
                 // A short line of a later chunk might still fit, but it must not overtake earlier lines.

@@ -13,25 +13,23 @@ struct Dialer: Sendable {
 
     /// Reads the certificates, so that an error in them is found when the sink is opened.
     init(
-        on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads,
+        on loop: any EventLoop, _ options: DeliveryOptions, threads: HandshakeThreads,
         resolver: HostResolver
     ) throws(SinkError) {
         self.loop = loop
         self.threads = threads
         self.resolver = resolver
         timeout = TimeAmount(Duration.seconds(options.timeout))
-        credentials = try Self.credentials(options, protocols: protocols)
+        credentials = try Self.credentials(options)
     }
 
-    static func credentials(_ options: DeliveryOptions, protocols: [String] = []) throws(SinkError) -> TLSCredentials {
+    static func credentials(_ options: DeliveryOptions) throws(SinkError) -> TLSCredentials {
         var files = TLSFiles()
         files.authorities = options.tls.authorities
         files.certificate = options.tls.certificate
         files.key = options.tls.key
-        var tls = TLSContext.Options(.client)
-        tls.protocols = protocols
         do throws(TLSFiles.Problem) {
-            return try TLSCredentials(tls, files: files)
+            return try TLSCredentials(TLSContext.Options(.client), files: files)
         } catch {
             throw SinkError(error.description)
         }

@@ -11,6 +11,13 @@ package struct ExportBatch: Sendable, Equatable {
         self.epoch = epoch
     }
 
+    /// Adds a line that has no newline yet.
+    mutating func append(line: [UInt8]) {
+        bytes += line
+        bytes.append(0x0A)
+        count += 1
+    }
+
     /// Calls `body` with each line, without its newline.
     package func forEach(_ body: (UnsafeRawBufferPointer) -> Void) {
         bytes.withUnsafeBytes { bytes in
@@ -27,12 +34,33 @@ package struct ExportBatch: Sendable, Equatable {
 enum ExportOutcome: Sendable, Equatable {
     /// The receiver has the first lines.
     case received(Int)
-    /// The receiver is reachable, but rejects these lines.
+    /// The receiver has some of the lines. There is one verdict for each line.
+    case mixed([RecordVerdict], after: Double?)
+    /// The receiver is reachable, but rejects at least one of these lines, and has none of them.
     case rejected(String)
+    /// The same, because of their size.
+    case tooLarge(String)
+    /// The receiver limits the rate of requests.
+    case throttled(String, after: Double?)
+    /// There was no usable response, but a smaller batch might get one.
+    case unanswered(String)
     /// The batch was probably not received. The receiver may say how many seconds to wait.
     case failed(String, after: Double?)
     /// The receiver cannot keep up. Retry after this many seconds.
     case busy(Double)
+
+    /// Why lines have to be sent again.
+    var problem: String? {
+        switch self {
+        case .received, .busy: return nil
+        case .mixed(let verdicts, _):
+            for case .retry(let reason) in verdicts { return reason }
+            return nil
+        case .rejected(let reason), .tooLarge(let reason), .throttled(let reason, _), .unanswered(let reason),
+            .failed(let reason, _):
+            return reason
+        }
+    }
 }
 
 /// Sends batches to a receiver. Confined to the event loop of its exporter.

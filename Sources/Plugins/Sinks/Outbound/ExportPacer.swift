@@ -1,75 +1,97 @@
 import MoonraftBase
 
-/// Decides what to do with a batch after its outcome, and how large the next one is. A pure value.
+/// Decides when the next batch leaves, and how large it is. A pure value.
 ///
-/// A receiver may reject a batch because of a single line. So the batch is halved until one line is left, which becomes
-/// a dead letter. If delivery fails, half of the lines are retried with exponential backoff, starting at 0.2 s.
+/// A batch shrinks only if its size may be the trouble. A receiver that limits requests needs large ones.
 struct ExportPacer: Sendable, Equatable {
     static let waits = Backoff(first: .milliseconds(200), max: .seconds(30))
     /// The longest delay that a receiver can request, in seconds.
     static let maxRequest = 600.0
+    /// A rejection may be the fault of one line, which must not hold up later ones for long.
+    static let maxWaitAfterRejection = 5.0
+    /// After so many failures in a row, a batch is halved. Some receivers drop the connection when a body is too large.
+    static let maxUnchangedRetries = 8
 
     enum Step: Equatable, Sendable {
-        /// The first lines were received. Continue with the next ones.
-        case drop(Int)
-        /// Retry with a smaller batch.
-        case divide
+        case proceed
         case wait(Double)
-        /// Write these lines to the dead-letter file.
-        case bury(String)
+        /// The lines that were tried become dead letters.
+        case giveUp(String)
     }
 
     private let maxLines: Int
     /// Seconds after which undelivered lines become dead letters; 0: never.
     private let patience: Double
-    /// The maximum number of lines in the next batch.
-    private(set) var lines: Int
+    /// The size that the receiver is believed to manage.
+    private var limit: Int
+    /// The size of a batch that may have arrived. It is repeated as it was, so its id stays the same.
+    private var repeated: Int?
     private(set) var problem: String?
     private var backoff = waits
+    private var failures = 0
     private var failingSince: Double?
 
     init(maxLines: Int, patience: Double) {
         self.maxLines = max(1, maxLines)
         self.patience = patience
-        lines = self.maxLines
+        limit = self.maxLines
     }
+
+    /// The maximum number of lines in the next batch.
+    var lines: Int { min(limit, repeated ?? limit) }
 
     /// Call it when the backlog is empty. It resets the retry deadline and the backoff for later lines.
     mutating func forgetFailures() {
         failingSince = nil
+        failures = 0
+        repeated = nil
         backoff.reset()
     }
 
     /// - Parameters:
+    ///   - rejectsAll: whether the receiver seems to reject every line (``RejectionSearch``).
     ///   - now: monotonic seconds.
     ///   - jitter: from 0 to 1, so members do not retry at the same moment.
-    mutating func next(after outcome: ExportOutcome, of count: Int, now: Double, jitter: Double) -> Step {
+    mutating func next(
+        after outcome: ExportOutcome, of count: Int, rejectsAll: Bool = false, now: Double, jitter: Double
+    ) -> Step {
+        var allowed = 0...Self.maxRequest
+        func obey(_ seconds: Double?) { allowed = min(seconds ?? 0, Self.maxRequest)...Self.maxRequest }
+        repeated = nil
         switch outcome {
-        case .received(let received):
-            problem = nil
-            failingSince = nil
-            backoff.reset()
-            lines = min(maxLines, max(lines, received) * 2)
-            return .drop(received)
         case .busy(let seconds): return .wait(seconds)
-        case .rejected(let text):
-            failingSince = nil
-            backoff.reset()
-            guard count > 1 else { return .bury(text) }
-            lines = max(1, count / 2)
-            return .divide
-        case .failed(let text, let after):
-            problem = text
-            let since = failingSince ?? now
-            failingSince = since
-            if patience > 0 && now - since >= patience {
-                failingSince = now
-                return .bury(text)
-            }
-            // A slow receiver may manage fewer lines in time.
-            lines = max(1, count / 2)
-            let asked = min(after ?? 0, Self.maxRequest)
-            return .wait(max(asked, backoff.next().inSeconds * (0.75 + jitter / 2)))
+        case .received: noteSuccess()
+        case .mixed(_, let after):
+            noteSuccess()
+            obey(after)
+        case .rejected, .tooLarge:
+            limit = max(1, count / 2)
+            guard rejectsAll else { return .proceed }
+            allowed = 0...Self.maxWaitAfterRejection
+        case .throttled(_, let after): obey(after)
+        case .unanswered: limit = max(1, count / 2)
+        case .failed(_, let after):
+            obey(after)
+            repeated = count > 0 ? count : nil
+            failures += 1
+            if after == nil, failures > Self.maxUnchangedRetries { limit = max(1, count / 2) }
         }
+        problem = outcome.problem
+        guard let problem else { return .proceed }
+        let since = failingSince ?? now
+        failingSince = since
+        guard patience > 0, now - since >= patience else {
+            let seconds = backoff.next().inSeconds * (0.75 + jitter / 2)
+            return .wait(min(max(seconds, allowed.lowerBound), allowed.upperBound))
+        }
+        failingSince = now
+        limit = maxLines
+        repeated = nil
+        return .giveUp(problem)
+    }
+
+    private mutating func noteSuccess() {
+        forgetFailures()
+        limit = min(maxLines, limit * 2)
     }
 }

@@ -27,8 +27,17 @@ final class Exporter: @unchecked Sendable {
     private var pace = ExportPacer(maxLines: 1, patience: 0)
     /// Incremented when the transport changes, so late outcomes from an earlier transport are ignored.
     private var shift = 0
+    private var window: ExportWindow
+    /// Lines that have left the backlog. They are settled when the receiver knows of their gap, so until then a crash
+    /// makes their feed repeat them.
+    private var unannounced = 0
     private var lines = LogRateLimit()
+    private var loggedOutage: (reason: String, time: Double, isOver: Bool)?
 
+    /// A receiver that limits requests fails and recovers all the time. The same reason is logged once in so many seconds.
+    private static let outageLogInterval = 60.0
+    /// How many lines are read from the backlog at a time.
+    private static let readLines = 1_000
     /// The maximum bytes in one batch, unless a single line is larger.
     static let batchBytes = 1 << 20
 
@@ -41,6 +50,7 @@ final class Exporter: @unchecked Sendable {
         self.deadLetters = deadLetters
         self.loop = loop
         self.log = log
+        window = ExportWindow(isFeed: delivery.isVolatile)
         delivery.onClear { [weak self] in self?.clear() }
     }
 
@@ -52,6 +62,7 @@ final class Exporter: @unchecked Sendable {
             retire()
             transport = make()
             pace = ExportPacer(maxLines: most, patience: patience)
+            window.forgetRejections()
             work()
         }
     }
@@ -106,6 +117,8 @@ final class Exporter: @unchecked Sendable {
         loop.execute { [self] in
             interrupt()
             pace.forgetFailures()
+            window = ExportWindow(isFeed: delivery.isVolatile)
+            release()
             work()
         }
     }
@@ -125,16 +138,15 @@ final class Exporter: @unchecked Sendable {
         transport = nil
     }
 
+    private var now: Double { Duration(NIODeadline.now() - .distantPast).inSeconds }
+
     private func work() {
         loop.assertInEventLoop()
-        guard let transport else { return }
-        let batch: ExportBatch?
-        do throws(SinkError) {
-            batch = try backlog.first(pace.lines, bytes: Self.batchBytes)
-        } catch {
-            return settle(ExportBatch(), .failed(error.message, after: nil))
-        }
-        guard let batch else {
+        guard let transport, writeDeadLetters() else { return }
+        var readFailure: SinkError?
+        do throws(SinkError) { try fillWindow() } catch { readFailure = error }
+        guard let attempt = window.nextAttempt(lines: pace.lines, bytes: Self.batchBytes) else {
+            if let readFailure { return settle(ExportWindow.Attempt(), .failed(readFailure.message, after: nil)) }
             pace.forgetFailures()
             phase = .idle
             return
@@ -142,80 +154,89 @@ final class Exporter: @unchecked Sendable {
         phase = .sending
         delivery.update { $0.requests += 1 }
         let shift = shift
-        transport.send(batch) { [self] outcome in
+        transport.send(attempt.batch) { [self] outcome in
             // The transport may complete before `send` returns.
-            loop.execute { [self] in if shift == self.shift { settle(batch, outcome) } }
+            loop.execute { [self] in if shift == self.shift { settle(attempt, outcome) } }
         }
     }
 
-    private func settle(_ batch: ExportBatch, _ outcome: ExportOutcome) {
-        loop.assertInEventLoop()
-        let hadProblem = pace.problem != nil
-        let now = Duration(NIODeadline.now() - .distantPast).inSeconds
-        switch pace.next(after: outcome, of: batch.count, now: now, jitter: .random(in: 0...1)) {
-        case .drop(let count):
-            drop(batch.first(count))
-            if hadProblem { log(.info, "sink delivers again", []) }
-            work()
-        case .divide: work()
-        case .bury(let reason): bury(batch, reason, now)
-        case .wait(let seconds):
-            if case .failed(let reason, _) = outcome {
-                delivery.update {
-                    $0.problem = reason
-                    $0.failures += 1
-                }
-                if !hadProblem {
-                    log(.warning, "sink cannot deliver; it tries again until it can", [("reason", reason)])
-                }
-            }
-            rest(seconds)
+    private func fillWindow() throws(SinkError) {
+        while window.needsMore(for: pace.lines) {
+            guard let batch = try backlog.first(Self.readLines, bytes: Self.batchBytes, after: window.bytes),
+                window.append(batch)
+            else { return }
         }
+    }
+
+    private func settle(_ attempt: ExportWindow.Attempt, _ outcome: ExportOutcome) {
+        loop.assertInEventLoop()
+        let rejectsAll = window.note(outcome, of: attempt)
+        let step = pace.next(
+            after: outcome, of: attempt.batch.count, rejectsAll: rejectsAll, now: now, jitter: .random(in: 0...1))
+        delivery.update {
+            $0.problem = pace.problem
+            if step != .proceed, outcome.problem != nil { $0.failures += 1 }
+        }
+        logOutage()
+        if case .giveUp(let reason) = step { window.giveUp(reason) }
+        release()
+        guard writeDeadLetters() else { return }
+        if case .wait(let seconds) = step { rest(seconds) } else { work() }
+    }
+
+    private func logOutage() {
+        guard let reason = pace.problem else {
+            if loggedOutage?.isOver == false { log(.info, "sink delivers again", []) }
+            loggedOutage?.isOver = true
+            return
+        }
+        if let last = loggedOutage {
+            guard last.isOver, last.reason != reason || now - last.time >= Self.outageLogInterval else { return }
+        }
+        loggedOutage = (reason, now, false)
+        log(.warning, "sink cannot deliver; it tries again until it can", [("reason", reason)])
     }
 
     private func rest(_ seconds: Double) {
         phase = .waiting(loop.scheduleTask(in: TimeAmount(Duration.seconds(seconds))) { [self] in work() })
     }
 
-    private func bury(_ batch: ExportBatch, _ reason: String, _ now: Double) {
-        do throws(SinkError) {
-            try deadLetters.write(batch, reason: reason)
-        } catch {
-            // The lines must not be lost, so they stay queued until the disk works again.
-            delivery.update { $0.problem = error.message }
-            log(.error, "cannot write dead letters", [("error", error.message)])
-            return rest(ExportPacer.waits.max.inSeconds)
+    /// Returns false if the disk fails. The lines must not be lost, so the exporter then rests and tries again.
+    private func writeDeadLetters() -> Bool {
+        while let loss = window.losses.first {
+            let batch = loss.records.batch
+            do throws(SinkError) {
+                try deadLetters.write(batch, reason: loss.explanation)
+            } catch {
+                delivery.update { $0.problem = error.message }
+                log(.error, "cannot write dead letters", [("error", error.message)])
+                rest(ExportPacer.waits.max.inSeconds)
+                return false
+            }
+            delivery.update {
+                $0.deadLetters += UInt64(batch.count)
+                $0.problem = pace.problem
+            }
+            if let dropped = lines.take(now: now) {
+                log(
+                    .error, "sink gave up lines, which are in the file of dead letters",
+                    [
+                        ("reason", loss.explanation), ("lines", "\(batch.count)"), ("file", deadLetters.path),
+                        ("lines_left_out", "\(dropped)"),
+                    ])
+            }
+            window.settleFirstLoss()
+            release()
         }
-        delivery.update { $0.deadLetters += UInt64(batch.count) }
-        if let dropped = lines.take(now: now) {
-            log(
-                .error, "sink gave up lines, which are in the file of dead letters",
-                [
-                    ("reason", reason), ("lines", "\(batch.count)"), ("file", deadLetters.path),
-                    ("lines_left_out", "\(dropped)"),
-                ])
-        }
-        drop(batch)
-        work()
+        return true
     }
 
-    private func drop(_ batch: ExportBatch) {
-        guard backlog.drop(batch) else { return }
-        noteBacklog {
-            $0.settled += UInt64(batch.count)
-            $0.problem = nil
-        }
-    }
-}
-
-extension ExportBatch {
-    /// The first lines.
-    fileprivate func first(_ lines: Int) -> ExportBatch {
-        if lines >= count { return self }
-        var end = 0
-        bytes.withUnsafeBytes { bytes in
-            for _ in 0..<lines { end += (bytes.line(from: end)?.count ?? 0) + 1 }
-        }
-        return ExportBatch(bytes: Array(bytes[..<end]), count: lines, epoch: epoch)
+    /// Drops the lines that are settled from the backlog.
+    private func release() {
+        let batch = window.release()
+        if batch.count > 0, backlog.drop(batch) { unannounced += batch.count }
+        let settled = window.owesNotice ? 0 : unannounced
+        unannounced -= settled
+        noteBacklog { $0.settled += UInt64(settled) }
     }
 }

@@ -33,11 +33,12 @@ package final class OutboundSinks: Sendable {
         case .file: return try FileSink(directory: directory, options: options)
         case .webhook(let target):
             let network = start()
-            let dialer = try Dialer(
-                on: network.loop, target.delivery, protocols: ["http/1.1"], threads: network.threads,
-                resolver: resolver(of: options.owner))
+            try checkReceiver(options)
+            let resolver = resolver(of: options.owner)
             let exporter = try exporter(options, "webhook", target.delivery, network)
-            exporter.start({ WebhookTransport(target, dialer) }, most: target.batch, patience: target.delivery.patience)
+            exporter.start(
+                { WebhookTransport(target, on: network.loop, resolver: resolver) }, most: target.batch,
+                patience: target.delivery.patience)
             return RemoteSink(exporter)
         case .syslog(let target):
             let network = start()

@@ -142,32 +142,42 @@ final class SpoolBacklog: Backlog {
 
     // MARK: - Reading
 
-    func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch? {
+    func first(_ count: Int, bytes: Int, after skipped: Int) throws(SinkError) -> ExportBatch? {
         let (batch, problem) = state.withLock { state -> (ExportBatch?, String?) in
             removeReceivedFiles(&state)
-            guard let first = state.segments.first, state.offset < first.size else { return (nil, nil) }
-            if state.reader?.number != first.number {
+            guard let (segment, offset) = Self.locate(skipped, in: state) else { return (nil, nil) }
+            if state.reader?.number != segment.number {
                 if let old = state.reader { close(old.descriptor) }
-                let opened = moonraft_open(Self.path(directory, first.number), O_RDONLY | O_NOFOLLOW, 0)
-                state.reader = opened < 0 ? nil : (first.number, opened)
+                let opened = moonraft_open(Self.path(directory, segment.number), O_RDONLY | O_NOFOLLOW, 0)
+                state.reader = opened < 0 ? nil : (segment.number, opened)
             }
             guard let reader = state.reader else { return (nil, Self.reason("open")) }
-            var wanted = min(first.size - state.offset, bytes)
+            var wanted = min(segment.size - offset, bytes)
             while true {
                 var chunk = [UInt8](repeating: 0, count: wanted)
-                guard pread(reader.descriptor, &chunk, wanted, off_t(state.offset)) == wanted else {
+                guard pread(reader.descriptor, &chunk, wanted, off_t(offset)) == wanted else {
                     return (nil, Self.reason("read"))
                 }
                 var batch = ExportBatch()
                 chunk.withUnsafeBytes { batch.add($0[...], count, bytes) }
                 if batch.count > 0 { return (batch, nil) }
                 // The first line is longer than that.
-                if wanted == first.size - state.offset { return (nil, "a line has no end") }
-                wanted = min(first.size - state.offset, wanted * 2)
+                if wanted == segment.size - offset { return (nil, "a line has no end") }
+                wanted = min(segment.size - offset, wanted * 2)
             }
         }
         if let problem { throw SinkError("\(directory): \(problem)") }
         return batch
+    }
+
+    /// The file and the offset of the byte that follows `skipped` waiting bytes.
+    private static func locate(_ skipped: Int, in state: State) -> (Segment, Int)? {
+        var offset = state.offset + skipped
+        for segment in state.segments {
+            if offset < segment.size { return (segment, offset) }
+            offset -= segment.size
+        }
+        return nil
     }
 
     func drop(_ batch: ExportBatch) -> Bool {
@@ -196,7 +206,7 @@ final class SpoolBacklog: Backlog {
             if let reader = state.reader.take() { close(reader.descriptor) }
             unlink(Self.path(directory, first.number))
             state.segments.removeFirst()
-            state.offset = 0
+            state.offset -= first.size
             savePosition(&state, force: true)
         }
     }

@@ -1,70 +1,69 @@
+import CMoonraftCurl
+import Glibc
 import MoonraftCryptography
 import MoonraftText
-import NIOCore
-import NIOHTTP1
 
-/// One request to a webhook. A retry sends the same bytes with a new time and signature.
+/// One request to a webhook.
 struct WebhookRequest {
-    let body: ByteBuffer
-    private let target: WebhookTarget
-    /// The same for every attempt, so the receiver can drop duplicates.
-    private let id: String
-    private let key: HMACKey?
+    /// They describe the transfer, which is not up to a format.
+    private static let reservedHeaders: Set = ["host", "content-length", "transfer-encoding", "connection", "expect"]
 
-    init(_ batch: ExportBatch, _ target: WebhookTarget, _ key: HMACKey?) {
-        self.target = target
-        self.key = key
-        var body = ByteBuffer()
-        if target.batch == 1 {
-            body.writeBytes(batch.bytes.dropLast())
-        } else {
-            body.reserveCapacity(batch.bytes.count + 2)
-            body.writeInteger(UInt8(ascii: "["))
-            // A newline inside a value is escaped, so each one ends a line.
-            batch.forEach { line in
-                if body.writerIndex > 1 { body.writeInteger(UInt8(ascii: ",")) }
-                body.writeBytes(line)
-            }
-            body.writeInteger(UInt8(ascii: "]"))
+    let body: [UInt8]
+    /// By their names in lower case.
+    private(set) var headers = ["user-agent": "moonraft", "content-type": "application/json"]
+
+    /// - Parameter seconds: since 1970.
+    init(_ batch: ExportBatch, _ target: WebhookTarget, seconds: Int) throws(SinkError) {
+        let payload = try target.format?.value.encode(batch) ?? Self.json(batch, target)
+        let compressed = target.isCompressed ? Self.gzip(payload.body) : nil
+        body = compressed ?? payload.body
+        if let header = payload.headers.first(where: { !Self.isAllowed($0) }) {
+            throw SinkError("the header \(header.name.debugDescription) cannot be set, or has a control character")
         }
-        self.body = body
-        id = key == nil ? "" : Self.identify(body)
+        for header in payload.headers + target.headers { headers[header.name.lowercased()] = header.value }
+        if compressed != nil { headers["content-encoding"] = "gzip" }
+        if let key = Self.key(target.signingKey) { sign(payload.body, key, seconds) }
     }
 
-    private static func identify(_ body: ByteBuffer) -> String {
-        let digest = body.withUnsafeReadableBytes { HashFunction.sha256.hash($0) }
-        return "msg_" + digest.withUnsafeBytes { Hex.encode(UnsafeRawBufferPointer(rebasing: $0[..<16])) }
+    /// libcurl sends what it gets, so a line break would begin another header.
+    private static func isAllowed(_ header: WebhookTarget.Header) -> Bool {
+        !header.name.isEmpty && !reservedHeaders.contains(header.name.lowercased())
+            && header.name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && $0 != UInt8(ascii: ":") }
+            && header.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
     }
 
-    private var contentType: String {
-        guard target.isCloudEvents else { return "application/json" }
-        return target.batch == 1 ? "application/cloudevents+json" : "application/cloudevents-batch+json"
-    }
-
-    /// The head for an attempt at `seconds` since 1970.
-    func head(to url: SinkURL, seconds: Int) -> HTTPRequestHead {
-        var headers = HTTPHeaders([
-            ("host", url.authority), ("user-agent", "moonraft"), ("content-type", contentType),
-            ("content-length", "\(body.readableBytes)"),
-        ])
-        for header in target.headers { headers.replaceOrAdd(name: header.name, value: header.value) }
-        if let key {
-            headers.replaceOrAdd(name: "webhook-id", value: id)
-            headers.replaceOrAdd(name: "webhook-timestamp", value: "\(seconds)")
-            headers.replaceOrAdd(name: "webhook-signature", value: "v1,\(signature(key, seconds))")
+    private static func json(_ batch: ExportBatch, _ target: WebhookTarget) -> WebhookPayload {
+        let type = target.batch == 1 ? "application/cloudevents+json" : "application/cloudevents-batch+json"
+        let headers = target.isCloudEvents ? [WebhookTarget.Header(name: "content-type", value: type)] : []
+        if target.batch == 1 { return WebhookPayload(body: batch.bytes.dropLast(), headers: headers) }
+        var body = [UInt8(ascii: "[")]
+        body.reserveCapacity(batch.bytes.count + 2)
+        // A newline inside a value is escaped, so each one ends a line.
+        batch.forEach { line in
+            if body.count > 1 { body.append(UInt8(ascii: ",")) }
+            body.append(contentsOf: line)
         }
-        return HTTPRequestHead(version: .http1_1, method: .POST, uri: url.target, headers: headers)
+        body.append(UInt8(ascii: "]"))
+        return WebhookPayload(body: body, headers: headers)
     }
 
-    /// The signature of the Standard Webhooks specification.
-    private func signature(_ key: HMACKey, _ seconds: Int) -> String {
-        var signed = Array("\(id).\(seconds).".utf8)
-        signed.append(contentsOf: body.readableBytesView)
-        return Base64.encode(key.code(signed).bytes)
+    private static func gzip(_ content: [UInt8]) -> [UInt8]? {
+        var count = 0
+        guard let bytes = moonraft_gzip(content, content.count, &count) else { return nil }
+        defer { free(bytes) }
+        return Array(UnsafeRawBufferPointer(start: bytes, count: count))
+    }
+
+    /// Follows the Standard Webhooks specification. The same content has the same id, so the receiver can drop duplicates.
+    private mutating func sign(_ content: [UInt8], _ key: HMACKey, _ seconds: Int) {
+        let id = "msg_" + Hex.encode(HashFunction.sha256.hash(content).bytes.prefix(16))
+        headers["webhook-id"] = id
+        headers["webhook-timestamp"] = "\(seconds)"
+        headers["webhook-signature"] = "v1," + Base64.encode(key.code(Array("\(id).\(seconds).".utf8) + content).bytes)
     }
 
     /// A secret in the form `whsec_BASE64` is decoded from Base64.
-    static func key(_ secret: [UInt8]?) -> HMACKey? {
+    private static func key(_ secret: [UInt8]?) -> HMACKey? {
         guard let secret else { return nil }
         let prefix = Array("whsec_".utf8)
         let text = Array(secret.dropFirst(prefix.count))

@@ -66,7 +66,7 @@ final class HTTPExchange {
     private func connect(timeout: Duration) async throws -> Connection {
         try await dialer.connect(to: endpoint, applicationProtocol: "http/1.1", timeout: timeout) { channel in
             channel.eventLoop.makeCompletedFuture {
-                let http = HTTPClientConnection(maxResponseBytes: Self.maxResponseBytes, collectsBody: true)
+                let http = HTTPClientConnection(maxResponseBytes: Self.maxResponseBytes)
                 try channel.pipeline.syncOperations.addHandlers(http.makeHandlers())
                 return (channel, http)
             }

@@ -1,0 +1,120 @@
+import CMoonraftCurl
+import Glibc
+
+/// Posts batches to a webhook with libcurl, over one persistent connection. It blocks.
+///
+/// Unchecked: its owner, a ``WebhookTransport``, runs one ``send(_:addresses:)`` at a time. Any thread may cancel.
+final class WebhookClient: @unchecked Sendable {
+    static let maxRedirects = 5
+    /// Leaves room for a verdict on each record of a batch.
+    static let maxResponseBytes = 4 << 20
+    /// How long to wait for a body that only explains the status.
+    private static let maxExplanationMilliseconds = 500
+
+    private let target: WebhookTarget
+    private let text: ReceiverText
+    private let curl = moonraft_curl_create()
+    /// A redirect changes it.
+    private var url: SinkURL
+    /// The response to the last batch, if it got one.
+    private(set) var lastResponse: WebhookResponse?
+
+    init(_ target: WebhookTarget) {
+        self.target = target
+        text = ReceiverText(target)
+        url = target.url
+    }
+
+    deinit { if let curl { moonraft_curl_free(curl) } }
+
+    /// Whether libcurl may send the requests to a proxy, which then looks up the host.
+    static func mayUseProxy(for url: SinkURL) -> Bool {
+        let names = (url.isSecure ? ["https_proxy", "HTTPS_PROXY"] : ["http_proxy"]) + ["all_proxy", "ALL_PROXY"]
+        return names.contains { variable($0) != nil }
+    }
+
+    private static func variable(_ name: String) -> String? {
+        getenv(name).flatMap { $0.pointee == 0 ? nil : String(cString: $0) }
+    }
+
+    func cancel() { if let curl { moonraft_curl_cancel(curl) } }
+
+    /// - Parameter addresses: of the host, IPv6 in brackets. Without any, libcurl looks them up.
+    func send(_ batch: ExportBatch, addresses: [String]) -> ExportOutcome {
+        lastResponse = nil
+        guard let curl else { return .failed("libcurl cannot start", after: nil) }
+        let request: WebhookRequest
+        do {
+            request = try WebhookRequest(batch, target, seconds: time(nil))
+        } catch {
+            return .rejected("the format cannot encode: \(error.message)")
+        }
+        let deadline = ContinuousClock.now + .seconds(target.delivery.timeout)
+        for _ in 0...Self.maxRedirects {
+            let response = post(request, curl, addresses, within: deadline - .now)
+            guard (300..<400).contains(response.head_status) else { return outcome(of: response, to: batch) }
+            switch WebhookOutcome(redirect: response.head_status, to: String(cString: response.location), from: url) {
+            case .final(let outcome): return outcome
+            case .redirect(let next): url = next
+            }
+        }
+        return .failed("more than \(Self.maxRedirects) redirects", after: nil)
+    }
+
+    private func post(
+        _ request: WebhookRequest, _ curl: OpaquePointer, _ addresses: [String], within timeout: Duration
+    ) -> moonraft_curl_response {
+        // For libcurl, "name:" removes a header, and "name;" is an empty one.
+        moonraft_curl_add_header(curl, "Expect:")
+        for (name, value) in request.headers {
+            moonraft_curl_add_header(curl, value.isEmpty ? "\(name);" : "\(name): \(value)")
+        }
+        if !addresses.isEmpty {
+            moonraft_curl_resolve(curl, "\(url.host):\(url.port):\(addresses.joined(separator: ","))")
+        }
+        let tls = target.delivery.tls
+        // OpenSSL's variables say where the system's authorities are, but libcurl does not read them.
+        let file = tls.authorities.isEmpty ? Self.variable("SSL_CERT_FILE") : tls.authorities
+        let directory = tls.authorities.isEmpty ? Self.variable("SSL_CERT_DIR") : nil
+        if file != nil || directory != nil { moonraft_curl_trust_only(curl, file, directory) }
+        if !tls.certificate.isEmpty { moonraft_curl_identify(curl, tls.certificate, tls.key) }
+        moonraft_curl_limit_time(
+            curl, max(1, Int(timeout / .milliseconds(1))), target.format == nil ? Self.maxExplanationMilliseconds : 0)
+        return moonraft_curl_send(
+            curl, "POST", url.origin + url.target, request.body, request.body.count, Self.maxResponseBytes,
+            Int(target.delivery.timeout) + 1)
+    }
+
+    private func outcome(of raw: moonraft_curl_response, to batch: ExportBatch) -> ExportOutcome {
+        guard raw.head_status != 0 else { return failure(raw) }
+        let response = WebhookResponse(
+            status: raw.head_status, body: Array(UnsafeRawBufferPointer(start: raw.body, count: raw.count)))
+        lastResponse = response
+        let retryAfter = raw.retry_after_seconds > 0 ? Double(raw.retry_after_seconds) : nil
+        let byStatus = ExportOutcome(
+            status: response.status, explanation: text.clean(response.body), retryAfter: retryAfter, of: batch.count)
+        guard let format = target.format?.value else { return byStatus }
+        do throws(SinkError) {
+            guard raw.status != 0 else { throw SinkError("it is incomplete or too long") }
+            guard let verdicts = try format.judge(response, to: batch) else { return byStatus }
+            guard verdicts.count == batch.count else {
+                throw SinkError("\(verdicts.count) verdicts for \(batch.count) records")
+            }
+            return ExportOutcome(verdicts.map(text.clean), status: response.status, retryAfter: retryAfter)
+        } catch {
+            // The error page of a proxy is not in the receiver's format, and its status says enough.
+            guard case .received = byStatus else { return byStatus }
+            return .unanswered("the format cannot judge the response: \(text.clean(Array(error.message.utf8)))")
+        }
+    }
+
+    private func failure(_ raw: moonraft_curl_response) -> ExportOutcome {
+        if raw.is_unanswered != 0 { return .unanswered("no response within \(target.delivery.timeout) s") }
+        var reason = String(cString: raw.error)
+        if raw.connect_errno != 0 {
+            // With a proxy, libcurl's text says which of the two is out of reach.
+            reason = String(cString: strerror(raw.connect_errno)) + (Self.mayUseProxy(for: url) ? " (\(reason))" : "")
+        }
+        return .failed(raw.is_tls_error != 0 ? "TLS: \(reason)" : reason, after: nil)
+    }
+}
