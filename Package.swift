@@ -241,9 +241,9 @@ let package = Package(
                 "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBolt",
                 "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
                 "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
-                "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
-                "MoonraftThreads", "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioHTTP1, nioLocks, nioPosix,
-                protobuf,
+                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftText", "MoonraftThreads", "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioHTTP1,
+                nioLocks, nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
             swiftSettings: hotPathSettings),
@@ -459,7 +459,10 @@ let package = Package(
             path: "Tests/PluginRuntimeTests"),
         .testTarget(
             name: "MoonraftPluginSinksTests",
-            dependencies: ["MoonraftCryptography", "MoonraftPluginSinks", "MoonraftText", nio, nioHTTP1, nioPosix],
+            dependencies: [
+                "MoonraftBase", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginSinks", "MoonraftText",
+                "MoonraftThreads", nio, nioHTTP1, nioPosix,
+            ],
             path: "Tests/PluginSinksTests"),
         .testTarget(name: "MoonraftProgressTests", dependencies: ["MoonraftProgress"], path: "Tests/ProgressTests"),
         .testTarget(

@@ -93,6 +93,7 @@ func withUsers(
         let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins, .diagnose,
+            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

@@ -110,7 +110,7 @@ import Testing
                 "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
                 "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "plugin run", "role delete",
-                "role revoke-permission", "undo", "user delete", "user passwd", "user revoke-role",
+                "role revoke-permission", "sink replay", "undo", "user delete", "user passwd", "user revoke-role",
             ])
     }
 

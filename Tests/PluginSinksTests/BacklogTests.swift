@@ -68,7 +68,7 @@ import Testing
         try file.write(contentsOf: Data("torn".utf8))
         try file.close()
         let after = try spool()
-        #expect(try after.countLines() == 6)
+        #expect(try SpoolBacklog.contents(of: directory).lines == 6)
         try add(["new"], to: after)
         #expect(lines(try after.first(99, bytes: 1_000)) == (4..<10).map { "line \($0)" } + ["new"])
     }

@@ -87,7 +87,7 @@ import Testing
             try Data(text.utf8).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
         }
         let spool = try SpoolBacklog(directory: directory, maxBytes: 100)
-        #expect(try spool.countLines() == expected.split(separator: " ").count)
+        #expect(try SpoolBacklog.contents(of: directory).lines == expected.split(separator: " ").count)
         var lines: [String] = []
         for _ in 0..<5 {
             guard let batch = try spool.first(1, bytes: 100) else { break }

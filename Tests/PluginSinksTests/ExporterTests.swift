@@ -98,7 +98,8 @@ import Testing
         expected.deadLetters = 1
         expected.requests = 4
         #expect(state == expected)
-        #expect(try String(contentsOfFile: directory + "/dead.jsonl", encoding: .utf8) == "a\n")
+        let letters = try DeadLetters(directory: directory, path: "dead.jsonl").newest(9, maxBytes: .max)
+        #expect(letters.map(\.record) == [Array("a".utf8)] && letters.map(\.reason) == ["HTTP 400"])
         #expect(
             log == [
                 "error|sink gave up lines, which are in the file of dead letters|reason=HTTP 400|lines=1|"

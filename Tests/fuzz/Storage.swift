@@ -73,7 +73,7 @@ func storageHarnesses() throws -> [Harness] {
             spool.save()
         } read: { directory in
             let spool = try SpoolBacklog(directory: directory, maxBytes: 1 << 20)
-            _ = try spool.countLines()
+            _ = try SpoolBacklog.contents(of: directory).lines
             _ = spool.drop(try accepted(try spool.first(2, bytes: 100)))
         },
         try fileHarness("write times") { directory in

@@ -437,6 +437,7 @@ tests:
       - {series: 'moonraft_plugin_event_gaps_total{job="moonraft",instance="a:2379",plugin="change-feed"}', values: '0+1x300'}
       - {series: 'moonraft_plugin_event_skipped_total{job="moonraft",instance="a:2379",plugin="change-feed"}', values: '0x300'}
       - {series: 'moonraft_plugin_sink_up{job="moonraft",instance="a:2379",plugin="change-feed",sink="webhook"}', values: '0x300'}
+      - {series: 'moonraft_plugin_sink_orphaned{job="moonraft",instance="a:2379",plugin="audit-log",sink="webhook"}', values: '1x300'}
       - {series: 'moonraft_plugin_sink_dead_letters_total{job="moonraft",instance="a:2379",plugin="change-feed",sink="webhook"}', values: '0+2x300'}
     alert_rule_test:
       - eval_time: 90m
@@ -474,6 +475,13 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "120 lines of change-feed on a:2379 were given up."
+      - eval_time: 90m
+        alertname: MoonraftOrphanedOutbox
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "audit-log", severity: "warning", sink: "webhook"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              summary: "No sink sends the outbox audit-log/webhook on a:2379."
 
   - name: No member has made a backup since the first one
     interval: 1m

@@ -443,6 +443,14 @@ groups:
           summary: "{{ printf \"%.0f\" $value }} lines of {{ $labels.plugin }} on {{ $labels.instance }} were given up."
           runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
 
+      - alert: MoonraftOrphanedOutbox
+        expr: moonraft_plugin_sink_orphaned == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No sink sends the outbox {{ $labels.plugin }}/{{ $labels.sink }} on {{ $labels.instance }}."
+          runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+
       - alert: MoonraftTracesLost
         expr: rate(moonraft_tracing_spans_dropped_total[5m]) > 0
         for: 15m

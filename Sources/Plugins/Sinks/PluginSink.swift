@@ -6,6 +6,8 @@ package struct SinkOptions: Sendable, Equatable {
     /// The binding that opens the sink.
     package var owner = ""
     package var target = SinkTarget.file
+    /// How the writer formats its lines. A test record gets the same form.
+    package var form = SinkFormat.plain
     /// Of a file: relative, below the sink directory. Otherwise the sink's name, unique in its binding.
     package var path: String
     package var maxBytes = 64 << 20

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftThreads
 import Synchronization
 
@@ -19,14 +20,29 @@ package final class SinkDelivery: Sendable {
         package var problem: String?
 
         package var waiting: UInt64 { accepted > settled ? accepted - settled : 0 }
+        /// A dead letter is counted before it is settled.
+        package var delivered: UInt64 { settled > deadLetters ? settled - deadLetters : 0 }
         package init() {}
+    }
+
+    package struct Failure: Sendable {
+        package let reason: String
+        /// Seconds since 1970.
+        package let time: Double
+    }
+
+    /// The state, and what follows from its changes.
+    private struct Values {
+        var state = State()
+        var age = BacklogAge()
+        var lastFailure: Failure?
     }
 
     /// The sink's name in its binding.
     package let name: String
     /// Whether a crash would lose the lines that wait.
     package let isVolatile: Bool
-    private let values = Mutex(State())
+    private let values = Mutex(Values())
     private let capacityReturned = Callback<Void>()
     private let clearing = Callback<Void>()
 
@@ -35,7 +51,11 @@ package final class SinkDelivery: Sendable {
         self.isVolatile = isVolatile
     }
 
-    package var state: State { values.withLock { $0 } }
+    package var state: State { values.withLock { $0.state } }
+    /// Since when the oldest line waits, in seconds since 1970.
+    var waitingSince: Double? { values.withLock { $0.age.oldest } }
+    /// It stays when delivery works again.
+    var lastFailure: Failure? { values.withLock { $0.lastFailure } }
 
     /// Called on any thread when a full sink has capacity again.
     package func onCapacity(_ call: (@Sendable () -> Void)?) { capacityReturned.set { call?() } }
@@ -46,11 +66,17 @@ package final class SinkDelivery: Sendable {
     /// Drops the lines that a crash would have lost, because another member sends them.
     package func clear() { if isVolatile { clearing() } }
 
-    package func update(_ change: (inout State) -> Void) {
-        let hasCapacity = values.withLock { state in
-            let wasFull = state.isFull
-            change(&state)
-            return wasFull && !state.isFull
+    package func update(at time: Double = timeSince1970().inSeconds, _ change: (inout State) -> Void) {
+        let hasCapacity = values.withLock { values in
+            let old = values.state
+            change(&values.state)
+            let new = values.state
+            if new.accepted > old.accepted { values.age.noteArrival(ofLine: old.accepted, at: time) }
+            values.age.noteSettled(new.settled, of: new.accepted)
+            if let reason = new.problem, reason != old.problem || new.failures > old.failures {
+                values.lastFailure = Failure(reason: reason, time: time)
+            }
+            return old.isFull && !new.isFull
         }
         if hasCapacity { capacityReturned() }
     }

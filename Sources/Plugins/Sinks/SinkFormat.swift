@@ -19,7 +19,7 @@ package struct LineAttributes {
 }
 
 /// Formats lines for their receiver. The result has no newline inside.
-package enum SinkFormat {
+package enum SinkFormat: Sendable, Equatable {
     case plain
     case json
     /// CloudEvents 1.0 in JSON.
@@ -84,7 +84,7 @@ package enum SinkFormat {
 
 /// Writes syslog messages: as RFC 5424 for the network, and as syslog(3) does for a local socket. On their sockets,
 /// rsyslog and journald do not parse RFC 5424.
-package struct SyslogFormat {
+package struct SyslogFormat: Sendable, Equatable {
     package static let facilities = [
         "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
         "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",

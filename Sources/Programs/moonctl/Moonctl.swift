@@ -38,7 +38,8 @@ struct Moonctl: AsyncParsableCommand {
             EndpointCommands.self,
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
-            PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
+            PutCommand.self, RoleCommands.self, SinkCommands.self, SnapshotCommands.self,
+            TopCommand.self, TxnCommand.self,
             UndoCommand.self, UsageCommand.self, UserCommands.self, VersionCommand.self, WatchCommand.self,
         ])
 

@@ -29,6 +29,7 @@ struct LoadedPlugins {
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
         environment.idPrefix = PluginEnvironment.idPrefix(ofMember: settings.member.name)
         let sinks = OutboundSinks(directory: environment.sinkDirectory, log: log)
+        environment.outbound = sinks
         environment.openSink = { options throws(SinkError) in try sinks.open(options) }
         environment.checkReceiver = { options throws(SinkError) in try sinks.checkReceiver(options) }
         directory = Self.directory(settings.plugins.directory, base: base)

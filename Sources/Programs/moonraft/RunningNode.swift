@@ -11,6 +11,7 @@ import MoonraftDiagnosis
 import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginHost
+import MoonraftPluginSinks
 import MoonraftPluginTools
 import MoonraftRPC
 import MoonraftReplica
@@ -42,6 +43,7 @@ final class RunningNode {
     private let users: DeclaredUsers?
     private let traces: TraceExporter?
     private var hasCaughtUp = false
+    private var hasClosedSinks = false
     /// The addresses of `clients.take-over` that are not open yet.
     private var takeOver: [EndpointURL]
     private var hasReportedTakeOver = false
@@ -304,10 +306,16 @@ final class RunningNode {
         peers.close()
         peerTLS.stop()
         sharedPlugins.stop()
-        policy.stop()
+        hasClosedSinks = policy.stop()
         try server.stop()
         traces?.stop()
         return lineage
+    }
+
+    /// After ``stop()``: gives the receivers time to take what waits in the outboxes. A signal to stop ends the wait.
+    func drainOutboxes(_ signals: SignalWaiter) {
+        guard hasClosedSinks else { return }
+        policy.outbound?.drain(eviction == nil ? .restart : .removal) { !signals.isAskedToStop(within: $0) }
     }
 }
 

@@ -93,6 +93,7 @@ struct ServeCommand: ParsableCommand {
         if !waitsAgain { manager.report(.stopping) }
         running.waitUntilDispensable(&watch, signals)
         let lineage = try running.stop()
+        running.drainOutboxes(signals)
         eventLogger.finish(atMost: 1_000)
         if waitsAgain { try Rejoining.restart(.removed(running.clusterID, lineage: lineage), loaded, logger) }
         logger.info("stopped")

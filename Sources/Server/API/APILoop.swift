@@ -20,6 +20,7 @@ final class APILoop {
     private let plugins: PluginService
     private let inspection: InspectionService
     private let diagnosis: DiagnosisService
+    private let sinks: SinkService
     private let timers: TimerService?
     private let expiries: ExpiryService?
     private let console: ConsoleFeed?
@@ -47,6 +48,7 @@ final class APILoop {
         plugins = PluginService(context, admin)
         inspection = InspectionService(context, rangeThread, reporter)
         diagnosis = DiagnosisService(path, reporter, passwords, sessions)
+        sinks = SinkService(context: context, reporter: reporter)
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
         expiries = context.loop.index == 0 && gate != nil ? ExpiryService(path) : nil
         context.loop.availability = { [status = context.status] in
@@ -149,6 +151,10 @@ final class APILoop {
         case .usage: path.unary(inspection.usage)
         case .auditSearch: path.administrative(inspection.audit)
         case .memberPlugins: path.administrative(inspection.plugins)
+        case .sinkStatus: path.administrative(sinks.status)
+        case .sinkTest: path.administrative(sinks.test)
+        case .sinkDeadLetters: path.administrative(sinks.deadLetters)
+        case .sinkReplay: path.administrative(sinks.replay)
         case .diagnose: path.administrative(diagnosis.diagnose)
         case .emergencyDiagnose: path.unary(diagnosis.diagnoseInEmergency)
         case .consoleViewer: path.unary(ConsoleViewer.serve)

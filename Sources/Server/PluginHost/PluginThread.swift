@@ -415,6 +415,7 @@ package final class PluginThread: Sendable {
     private func tick(_ plugins: EventHooks) {
         writeSummaries(plugins, isLast: false)
         plugins.tick()
+        plugins.set.environment.outbound?.tick(now: .now)
         let sick = plugins.health().first { !$0.isHealthy && $0.isCritical }
         let stuck = statistics.feeds.first { $0.isCritical && $0.problem != nil }
         problem.withLock { problem in

@@ -8,6 +8,7 @@ import MoonraftMVCC
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPluginRuntime
+import MoonraftPluginSinks
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftText
@@ -82,6 +83,7 @@ package final class PolicyEngine: Sendable {
 
     /// The directory with the files that plugins write.
     package var sinkDirectory: String { environment.sinkDirectory }
+    package var outbound: OutboundSinks? { environment.outbound }
 
     /// Starts the threads; throws when a plugin's sink or a reader of the store cannot be opened.
     package func start() throws {
@@ -100,17 +102,20 @@ package final class PolicyEngine: Sendable {
         }
     }
 
-    /// Runs the `shutdown` hooks and ends the threads.
-    package func stop() {
+    /// Runs the `shutdown` hooks and ends the threads. Returns false if the plugin thread is stalled.
+    @discardableResult
+    package func stop() -> Bool {
         worker.stop()
         thread.watchdog.stop()
         guard thread.stop() else {
-            return logger.error(
+            logger.error(
                 "stopping without the plugin thread; the audit records that wait for it are lost",
                 metadata: ["reason": "\(thread.watchdog.stall ?? "")"])
+            return false
         }
         // Event loops may have changed the state after the thread's last check.
         holder.current.saveState()
+        return true
     }
 
     /// Reloads the plugins and replaces the set. If the new set fails its checks, the old one stays.

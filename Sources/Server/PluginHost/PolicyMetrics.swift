@@ -2,6 +2,7 @@
 
 import MoonraftMetrics
 import MoonraftPluginRuntime
+import MoonraftPluginSinks
 import MoonraftStateMachine
 
 /// Builds the plugins' part of a scrape.
@@ -11,6 +12,8 @@ enum PolicyMetrics {
         _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64, conflicts: UInt64,
         timers: TimerTable, to out: inout Exposition
     ) {
+        // Also without plugins, because the last one may have left an outbox.
+        appendOrphans(set.environment.outbound?.orphans ?? [], to: &out)
         if set.isEmpty && required == 0 { return }
         out.single(
             "moonraft_plugin_set", .gauge, "The set of plugins that this member has from the cluster; 0 for none.",
@@ -64,6 +67,15 @@ enum PolicyMetrics {
         }
         feeds("gaps_total", .counter, "Times that events were compacted before a plugin received them.") {
             Double($0.gaps)
+        }
+    }
+
+    private static func appendOrphans(_ orphans: [SinkID], to out: inout Exposition) {
+        if orphans.isEmpty { return }
+        let name = "moonraft_plugin_sink_orphaned"
+        out.family(name, .gauge, "1 for an outbox with records that no sink sends.")
+        for id in orphans {
+            out.sample(name, labels: [("plugin", id.plugin), ("sink", id.name)], 1)
         }
     }
 

@@ -229,6 +229,13 @@ def test_the_audit_of_all_members_is_searched_by_user_key_id_and_time(production
     assert "expected a time" in ctl(member, "audit", "--since=soon", check=False).stderr
 
 
+def test_only_administrators_see_and_steer_sinks(member):
+    for command in ("status", "test", "dead-letters", "replay"):
+        assert "permission denied" in ctl(member, "sink", command, "a/b", user="ann", check=False).stderr
+    assert completed(member, 1, "--rpc=sink_replay", "--refused", "--by=ann")[0]["name"] == "a/b"
+    assert "change-feed/webhook" in ctl(member, "sink", "status").stdout
+
+
 def test_only_administrators_and_no_other_sites_search_the_audit(member):
     assert "permission denied" in ctl(member, "audit", user="ann", check=False).stderr
     completed(member, 1, "--rpc=audit_search", "--refused", "--by=ann")

@@ -49,6 +49,8 @@ package struct PluginEnvironment: Sendable {
     package var openSink: SinkFactory
     /// Throws if a sink to another system could not be opened.
     package var checkReceiver: @Sendable (SinkOptions) throws(SinkError) -> Void = { _ in }
+    /// What is behind ``openSink`` on a member; nil in tools and tests.
+    package var outbound: OutboundSinks?
     /// Seed of math.random in every VM.
     package var seed: UInt64 = 0
     /// The period of the count hook. With 1, tests get exact instruction counts.

@@ -47,7 +47,8 @@ package final class SinkFunctions {
 
     func open(_ call: HostCall) throws(HostError) {
         guard sinks.count < Self.maxSinks else { throw HostError("more than \(Self.maxSinks) sinks") }
-        let (options, form) = try self.options(call.any(0))
+        var (options, form) = try self.options(call.any(0))
+        options.form = form
         guard !sinks.contains(where: { $0.options.path == options.path }) else {
             throw HostError("the sink \(options.path) is already open")
         }

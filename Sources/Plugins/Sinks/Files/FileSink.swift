@@ -246,14 +246,7 @@ package final class FileSink: PluginSink {
     private func rotate(now: Double) throws(SinkError) {
         if !isSynced, descriptor >= 0, options.sync != .never { _ = fdatasync(descriptor) }
         isSynced = true
-        let time = (Timestamp.rfc3339(now) ?? "").filter { $0 != "-" && $0 != ":" }
-        var target = "\(path).\(time)"
-        // Never overwrite a file: two rotations can happen in one microsecond, and a clock can go back.
-        var attempt = 0
-        while access(target, F_OK) == 0 && attempt < 1000 {
-            attempt += 1
-            target = "\(path).\(time)-\(String(1000 + attempt).dropFirst())"
-        }
+        let target = RotatedFiles.unusedPath(for: path, now: now)
         // Without a file there is nothing to rename.
         guard rename(path, target) == 0 || errno == ENOENT else {
             throw SinkError("\(path): rotation: \(FileReading.reason(errno))")

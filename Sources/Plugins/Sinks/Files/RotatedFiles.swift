@@ -1,4 +1,6 @@
 import FoundationEssentials
+import Glibc
+import MoonraftText
 
 /// The older files of a sink. They are next to the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
 /// of their rotation.
@@ -27,6 +29,19 @@ package enum RotatedFiles {
     package static func current(of path: String) -> String {
         if stamp(of: path) == nil { return path }
         return path.split(separator: ".", omittingEmptySubsequences: false).dropLast(2).joined(separator: ".")
+    }
+
+    /// The path for a file that is rotated now.
+    static func unusedPath(for path: String, now: Double) -> String {
+        let time = (Timestamp.rfc3339(now) ?? "").filter { $0 != "-" && $0 != ":" }
+        var target = "\(path).\(time)"
+        // Never overwrite a file: two rotations can happen in one microsecond, and a clock can go back.
+        var attempt = 0
+        while access(target, F_OK) == 0 && attempt < 1000 {
+            attempt += 1
+            target = "\(path).\(time)-\(String(1000 + attempt).dropFirst())"
+        }
+        return target
     }
 
     private static func isStamp(_ text: Substring) -> Bool {

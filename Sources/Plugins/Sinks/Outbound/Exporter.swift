@@ -58,6 +58,8 @@ final class Exporter: @unchecked Sendable {
 
     /// Starts sending with a new transport, which replaces the previous one.
     func start(_ make: @escaping @Sendable () -> any ExportTransport, most: Int, patience: Double) {
+        // The backlog may be from an earlier run, or have a new limit.
+        noteBacklog { _ in }
         loop.execute { [self] in
             retire()
             transport = make()
@@ -101,10 +103,7 @@ final class Exporter: @unchecked Sendable {
     /// The sink was closed. The lines stay for the next sink with this name.
     func stop() {
         backlog.save()
-        loop.execute { [self] in
-            retire()
-            deadLetters.close()
-        }
+        loop.execute { [self] in retire() }
     }
 
     private func clear() {

@@ -1,6 +1,10 @@
+import Glibc
+import MoonraftBase
 import MoonraftDNS
 import MoonraftLogging
 import MoonraftTLS
+import MoonraftText
+import MoonraftThreads
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -15,46 +19,69 @@ package final class OutboundSinks: Sendable {
         let threads: HandshakeThreads
     }
 
-    private let directory: String
-    private let log: @Sendable (PluginLogEntry) -> Void
+    private struct Registry {
+        var sinks: [SinkID: OutboundSink] = [:]
+        /// A replay is moving records from or to these, so nobody else may open or close their files.
+        var replaying: Set<SinkID> = []
+        var nextOrphanSearch = Instant.now + OutboundSinks.orphanSearchInterval
+    }
+
+    /// The first search waits as long, because the plugins of the cluster are loaded after those of the member.
+    static let orphanSearchInterval = Duration.seconds(5)
+
+    let directory: String
+    private let writeLog: @Sendable (PluginLogEntry) -> Void
     /// Started with the first sink that needs it.
     private let network = Mutex<Network?>(nil)
-    private let exporters = Mutex([String: Exporter]())
+    /// This lock is held while the disk is used, so event loops must not take it.
+    private let registry = Mutex(Registry())
+    private let knownOrphans = Mutex([SinkID]())
     /// One for each plugin, so its log lines name the plugin. The known addresses outlive a reload too.
     private let resolvers = Mutex([String: HostResolver]())
 
     package init(directory: String, log: @escaping @Sendable (PluginLogEntry) -> Void) {
         self.directory = directory
-        self.log = log
+        writeLog = log
     }
 
     package func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
         switch options.target {
         case .file: return try FileSink(directory: directory, options: options)
-        case .webhook(let target):
-            let network = start()
-            try checkReceiver(options)
-            let resolver = resolver(of: options.owner)
-            let exporter = try exporter(options, "webhook", target.delivery, network)
-            exporter.start(
-                { WebhookTransport(target, on: network.loop, resolver: resolver) }, most: target.batch,
-                patience: target.delivery.patience)
-            return RemoteSink(exporter)
-        case .syslog(let target):
-            let network = start()
-            let resolver = resolver(of: options.owner)
-            let exporter: Exporter
-            let transport: @Sendable () -> any ExportTransport
-            if case .tcp(let host, let port, let isSecure) = target.transport {
-                let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads, resolver: resolver)
-                transport = { SyslogStream(host, port, isSecure: isSecure, target.framing, dialer) }
-            } else {
-                transport = { SyslogDatagrams(target.transport, on: network.loop, resolver: resolver) }
-            }
-            exporter = try self.exporter(options, "syslog", target.delivery, network)
-            exporter.start(transport, most: Self.syslogLines, patience: target.delivery.patience)
-            return RemoteSink(exporter)
+        case .webhook(let target): return try open(route(to: target, options))
+        case .syslog(let target): return try open(route(to: target, options))
         }
+    }
+
+    private func route(to target: WebhookTarget, _ options: SinkOptions) throws(SinkError) -> SinkRoute {
+        try checkReceiver(options)
+        let loop = start().loop
+        let resolver = resolver(of: options.owner)
+        return SinkRoute(
+            options: options, delivery: target.delivery, receiver: target.url.origin, maxLines: target.batch,
+            loop: loop,
+            makeTransport: { WebhookTransport(target, on: loop, resolver: resolver) })
+    }
+
+    private func route(to target: SyslogTarget, _ options: SinkOptions) throws(SinkError) -> SinkRoute {
+        let network = start()
+        let resolver = resolver(of: options.owner)
+        let transport: @Sendable () -> any ExportTransport
+        if case .tcp(let host, let port, let isSecure) = target.transport {
+            let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads, resolver: resolver)
+            transport = { SyslogStream(host, port, isSecure: isSecure, target.framing, dialer) }
+        } else {
+            transport = { SyslogDatagrams(target.transport, on: network.loop, resolver: resolver) }
+        }
+        let receiver =
+            switch target.transport {
+            case .unix(let path): path
+            case .udp(let host, let port): "udp://" + URLParts.authority(host: host, port: port)
+            case .tcp(let host, let port, let isSecure):
+                (isSecure ? "tls://" : "tcp://") + URLParts.authority(host: host, port: port)
+            }
+        return SinkRoute(
+            options: options, delivery: target.delivery, receiver: receiver, maxLines: Self.syslogLines,
+            loop: network.loop, makeTransport: transport)
     }
 
     /// Reads the certificates for a receiver as ``open(_:)`` does, but sends nothing.
@@ -81,8 +108,8 @@ package final class OutboundSinks: Sendable {
     private func resolver(of plugin: String) -> HostResolver {
         resolvers.withLock { resolvers in
             if let known = resolvers[plugin] { return known }
-            let resolver = HostResolver { [log] event in
-                log(
+            let resolver = HostResolver { [writeLog] event in
+                writeLog(
                     PluginLogEntry(
                         plugin: plugin, level: event.isFailure ? .warning : .info, message: event.description,
                         fields: []))
@@ -92,35 +119,109 @@ package final class OutboundSinks: Sendable {
         }
     }
 
-    /// The exporter of a sink with this name, or a new one.
-    private func exporter(
-        _ options: SinkOptions, _ kind: String, _ delivery: DeliveryOptions, _ network: Network
-    ) throws(SinkError) -> Exporter {
-        // Lines of another kind would mean nothing to the receiver.
-        let key = "\(options.owner)/\(options.path)/\(kind)/\(delivery.isSpooled)"
-        if let known = exporters.withLock({ $0[key] }) { return known }
-        let state = SinkDelivery(name: options.path, isVolatile: !delivery.isSpooled)
-        let backlog: any Backlog
-        if delivery.isSpooled {
-            let spool = try SpoolBacklog(
-                directory: "\(directory)/outbox/\(options.owner)/\(options.path)", maxBytes: delivery.maxSpool)
-            let lines = try spool.countLines()
-            state.update { $0.accepted = UInt64(lines) }
-            backlog = spool
-        } else {
-            backlog = MemoryBacklog()
+    func log(_ id: SinkID, _ level: PluginLogEntry.Level, _ message: String, _ fields: [(name: String, value: String)])
+    {
+        writeLog(
+            PluginLogEntry(plugin: id.plugin, level: level, message: message, fields: [("sink", id.name)] + fields))
+    }
+
+    // MARK: - The sinks by name
+
+    /// Continues the queues of a sink with this name, or opens them.
+    func open(_ route: SinkRoute) throws(SinkError) -> RemoteSink {
+        let sink = try registry.withLock { registry throws(SinkError) in
+            let known = registry.sinks[route.id].flatMap { $0.canUse(route) ? $0 : nil }
+            if known?.route == nil, registry.replaying.contains(route.id) {
+                throw SinkError("a replay is moving the records of \(route.id)")
+            }
+            let sink = if let known { known } else { try makeSink(for: route, &registry) }
+            try sink.start(route)
+            registry.sinks[route.id] = sink
+            return sink
         }
-        let exporter = Exporter(
-            backlog: backlog, delivery: state,
-            deadLetters: DeadLetters(
-                directory: directory, path: "dead-letters/\(options.owner)/\(options.path).jsonl"),
-            on: network.loop
-        ) { [log] level, message, fields in
+        return RemoteSink(sink.live, onClose: sink.close)
+    }
+
+    private func makeSink(for route: SinkRoute, _ registry: inout Registry) throws(SinkError) -> OutboundSink {
+        let id = route.id
+        let ofAnotherKind = registry.sinks.removeValue(forKey: id)
+        ofAnotherKind?.stop()
+        let outbox = "\(directory)/\(id.outboxPath)"
+        if ofAnotherKind != nil || !route.delivery.isSpooled, SpoolBacklog.mayHaveLines(in: outbox) {
+            // The new sink cannot send these lines. Under another name they are an orphan, which is reported.
+            let orphan = RotatedFiles.unusedPath(for: outbox, now: timeSince1970().inSeconds)
+            guard rename(outbox, orphan) == 0 else { throw SinkError("\(outbox): \(FileReading.reason(errno))") }
+        }
+        return try OutboundSink(for: route, in: directory) { [weak self] in self?.log(id, $0, $1, $2) }
+    }
+
+    /// Those that are open, or were closed a moment ago and still send.
+    var activeSinks: [OutboundSink] { registry.withLock { $0.sinks.values.filter { $0.route != nil } } }
+
+    func activeSink(_ id: SinkID) -> OutboundSink? { activeSinks.first { $0.id == id } }
+
+    private static func retire(_ sink: OutboundSink, _ registry: inout Registry) {
+        sink.stop()
+        // An operator may now remove the outbox. Lines in memory stay for the next sink with this name.
+        if !sink.live.delivery.isVolatile { registry.sinks[sink.id] = nil }
+    }
+
+    /// Reserves the files of both until ``endReplay(to:from:)``.
+    func beginReplay(to id: SinkID, from orphan: SinkID?) throws(SinkError) -> OutboundSink {
+        try registry.withLock { registry throws(SinkError) in
+            guard let sink = registry.sinks[id], sink.closedAt == nil else { throw SinkError.notOpen(id) }
+            let ids = [id, orphan ?? id]
+            guard registry.replaying.isDisjoint(with: ids) else { throw SinkError("another replay is being queued") }
+            if let orphan, let source = registry.sinks[orphan] {
+                if source.closedAt == nil { throw SinkError("\(orphan) is open, and sends its records itself") }
+                Self.retire(source, &registry)
+            }
+            registry.replaying.formUnion(ids)
+            return sink
+        }
+    }
+
+    func endReplay(to id: SinkID, from orphan: SinkID?) {
+        registry.withLock { $0.replaying.subtract([id, orphan ?? id]) }
+    }
+
+    // MARK: - Orphans
+
+    /// The outboxes with records that no sink sends, as of the last search. It does not wait for the disk.
+    package var orphans: [SinkID] { knownOrphans.withLock { $0 } }
+
+    /// The directories in which the records of a sink wait, the inner one first.
+    func spools(of id: SinkID) -> [String] { [id.replayPath, id.outboxPath].map { "\(directory)/\($0)" } }
+
+    func findOrphans() -> [SinkID] {
+        let active = Set(activeSinks.map(\.id))
+        return SinkID.withOutbox(in: directory).sorted().filter {
+            !active.contains($0) && spools(of: $0).contains(where: SpoolBacklog.mayHaveLines)
+        }
+    }
+
+    /// Stops the sinks that were closed and not opened again, and reports new orphans. The plugin thread calls it.
+    package func tick(now: Instant) {
+        let isSearchDue = registry.withLock { registry in
+            for sink in registry.sinks.values where sink.route != nil && !registry.replaying.contains(sink.id) {
+                guard let closedAt = sink.closedAt, now >= closedAt + OutboundSink.lingerTime else { continue }
+                Self.retire(sink, &registry)
+                registry.nextOrphanSearch = now
+            }
+            guard now >= registry.nextOrphanSearch else { return false }
+            registry.nextOrphanSearch = now + Self.orphanSearchInterval
+            return true
+        }
+        guard isSearchDue else { return }
+        let found = findOrphans()
+        for id in found where !orphans.contains(id) {
             log(
-                PluginLogEntry(
-                    plugin: options.owner, level: level, message: message, fields: [("sink", options.path)] + fields))
+                id, .warning, "an outbox has records that no sink sends",
+                [
+                    ("path", "\(directory)/\(id.outboxPath)"),
+                    ("advice", "bind its plugin again, or run: moonctl sink replay SINK --from \(id)"),
+                ])
         }
-        exporters.withLock { $0[key] = exporter }
-        return exporter
+        knownOrphans.withLock { $0 = found }
     }
 }

@@ -8,8 +8,9 @@ struct ReceiverText {
     private let secrets: [[UInt8]]
 
     init(_ target: WebhookTarget) {
-        let parts =
-            target.url.target.split { "?&=".contains($0) } + target.headers.flatMap { $0.value.split(separator: " ") }
+        let urlParts = target.url.target.split { "?&=".contains($0) }
+        let segments = urlParts.flatMap { $0.split(separator: "/") }
+        let parts = urlParts + segments + target.headers.flatMap { $0.value.split(separator: " ") }
         secrets = parts.map { Array($0.utf8) }.filter { $0.count >= Self.minSecretBytes }.sorted { $0.count > $1.count }
     }
 

@@ -4,10 +4,14 @@ import MoonraftText
 final class RemoteSink: PluginSink {
     private static let keptBatch = 1 << 20
     private let exporter: Exporter
+    private let onClose: () -> Void
     private let batch = TextBuffer(capacity: 16 << 10)
     private var count = 0
 
-    init(_ exporter: Exporter) { self.exporter = exporter }
+    init(_ exporter: Exporter, onClose: @escaping () -> Void = {}) {
+        self.exporter = exporter
+        self.onClose = onClose
+    }
 
     var delivery: SinkDelivery? { exporter.delivery }
 
@@ -29,5 +33,5 @@ final class RemoteSink: PluginSink {
     /// Lines that a crash would lose hold back the position of their feed instead (``SinkTicket``).
     func makeDurable() throws(SinkError) {}
     func tick(now: Double) throws(SinkError) {}
-    func close() { exporter.stop() }
+    func close() { onClose() }
 }

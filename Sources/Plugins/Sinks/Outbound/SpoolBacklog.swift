@@ -28,7 +28,7 @@ final class SpoolBacklog: Backlog {
     /// The last file ends early at this size once the receiver has all of it, because the disk may be full.
     private static let receivedSegmentBytes = 256 << 10
     private let directory: String
-    private let maxBytes: Int
+    private let limit: Atomic<Int>
     /// This lock is held while the disk is written.
     private let state = Mutex(State())
     /// The size without the lock. ``Exporter`` reads it under a lock that event loops take for `/metrics`.
@@ -37,8 +37,8 @@ final class SpoolBacklog: Backlog {
     /// Opens the directory and truncates an incomplete last line, which was never acknowledged.
     init(directory: String, maxBytes: Int) throws(SinkError) {
         self.directory = directory
-        self.maxBytes = maxBytes
-        try Self.makeDirectories(directory)
+        limit = Atomic(maxBytes)
+        do { try PosixDisk().createDirectory(directory) } catch { throw SinkError(error.description) }
         let numbers = try Self.numbers(in: directory)
         var segments: [Segment] = []
         for number in numbers {
@@ -61,6 +61,12 @@ final class SpoolBacklog: Backlog {
         }
     }
 
+    /// A limit below the size drops nothing.
+    var maxBytes: Int {
+        get { limit.load(ordering: .relaxed) }
+        set { limit.store(newValue, ordering: .relaxed) }
+    }
+
     var size: Int { publishedSize.load(ordering: .relaxed) }
     var isFull: Bool { size > maxBytes / 2 }
 
@@ -73,18 +79,6 @@ final class SpoolBacklog: Backlog {
     }
 
     private static func size(_ state: State) -> Int { state.segments.reduce(0) { $0 + $1.size } - state.offset }
-
-    /// The number of lines left from an earlier run. They are counted once, for the metrics.
-    func countLines() throws(SinkError) -> Int {
-        let (segments, start) = state.withLock { ($0.segments, $0.offset) }
-        var lines = 0
-        for (i, segment) in segments.enumerated() {
-            try Self.read(Self.path(directory, segment.number), from: i == 0 ? start : 0) { chunk in
-                lines += chunk.reduce(0) { $0 + ($1 == 0x0A ? 1 : 0) }
-            }
-        }
-        return lines
-    }
 
     // MARK: - Writing
 
@@ -231,17 +225,6 @@ final class SpoolBacklog: Backlog {
 
     private static func reason(_ what: String) -> String { "\(what): \(String(cString: strerror(errno)))" }
 
-    private static func makeDirectories(_ directory: String) throws(SinkError) {
-        var path = ""
-        for part in directory.split(separator: "/", omittingEmptySubsequences: false) {
-            path += part
-            if !path.isEmpty && mkdir(path, 0o700) != 0 && errno != EEXIST && errno != EROFS && errno != EACCES {
-                throw SinkError("\(path): \(reason("mkdir"))")
-            }
-            path += "/"
-        }
-    }
-
     /// The numbers of the files, sorted.
     private static func numbers(in directory: String) throws(SinkError) -> [Int] {
         guard let stream = opendir(directory) else { throw SinkError("\(directory): \(reason("open"))") }
@@ -282,5 +265,53 @@ final class SpoolBacklog: Backlog {
             body(chunk[..<count])
             offset += count
         }
+    }
+}
+
+// MARK: - Directories that are not open
+
+extension SpoolBacklog {
+    /// The files with lines that wait, and where those begin. A directory that does not exist has none.
+    private static func waitingFiles(in directory: String) throws(SinkError) -> [(path: String, bytes: Range<Int>)] {
+        if access(directory + "/", F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR) { return [] }
+        let numbers = try numbers(in: directory)
+        let position = readPosition(directory)
+        return numbers.compactMap { number in
+            var info = stat()
+            let start = number == numbers.first && number == position.number ? position.offset : 0
+            guard stat(path(directory, number), &info) == 0, start < Int(info.st_size) else { return nil }
+            return (path(directory, number), start..<Int(info.st_size))
+        }
+    }
+
+    /// Also true for a directory that cannot be read, such as a copy with the wrong owner.
+    static func mayHaveLines(in directory: String) -> Bool { (try? waitingFiles(in: directory))?.isEmpty != true }
+
+    /// What waits, with the time of the first record if it has one. It reads all files, and changes none.
+    static func contents(of directory: String) throws(SinkError) -> (lines: UInt64, bytes: Int, oldest: Double?) {
+        var contents = (lines: UInt64(0), bytes: 0, oldest: Double?.none)
+        for file in try waitingFiles(in: directory) {
+            try read(file.path, from: file.bytes.lowerBound) { chunk in
+                if contents.bytes == 0 { contents.oldest = BacklogAge.time(in: chunk.prefix { $0 != 0x0A }) }
+                contents.lines += UInt64(chunk.count { $0 == 0x0A })
+                contents.bytes += chunk.count
+            }
+        }
+        return contents
+    }
+
+    /// Passes on the lines that wait, and removes the files. A line is dropped only after `keep` has made it durable.
+    static func move(from directory: String, to keep: (ExportBatch) throws(SinkError) -> Void) throws(SinkError) {
+        if access(directory, F_OK) != 0 && errno == ENOENT { return }
+        let spool = try SpoolBacklog(directory: directory, maxBytes: 0)
+        while let batch = try spool.first(.max, bytes: segmentBytes) {
+            try keep(batch)
+            _ = spool.drop(batch)
+        }
+        // The position goes first. Left alone by a crash, it would skip the first lines of a new outbox.
+        for file in ["\(directory)/position"] + (try numbers(in: directory)).map({ path(directory, $0) }) {
+            guard unlink(file) == 0 || errno == ENOENT else { throw SinkError("\(file): \(reason("unlink"))") }
+        }
+        rmdir(directory)
     }
 }

@@ -38,7 +38,8 @@ extension Method {
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins, .diagnose:
+            .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins, .diagnose,
+            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay:
             true
         default: isSerializableRead(message)
         }

@@ -15,18 +15,20 @@ import Synchronization
 
 /// Responds to queries about this member, whether they come from a client or from another member. Any thread.
 final class MemberReporter: Sendable {
-    /// Each search has a thread. Those on a disk that hangs keep their places.
+    /// Each search and each query about sinks has a thread. Those on a disk that hangs keep their places.
     static let maxSearches = 8
     /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
     private static let searchTimeout: Duration = .milliseconds(2500)
     private static let timeout = TimeAmount.milliseconds(3500)
     private static let maxRecordBytes = 2 << 20
 
+    private let member: String
     private let policy: PolicyEngine?
     private let monitor: Monitor
     private let searches = Atomic(0)
 
-    init(_ policy: PolicyEngine?, _ monitor: Monitor) {
+    init(member: String, _ policy: PolicyEngine?, _ monitor: Monitor) {
+        self.member = member
         self.policy = policy
         self.monitor = monitor
     }
@@ -42,8 +44,12 @@ final class MemberReporter: Sendable {
                     .with { $0.failures = policy?.failures.latest(of: AuditQuery.id(in: request.requestID)) ?? [] })
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case .diagnose(let request): monitor.report(request, on: loop)
-            case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, nil:
-                loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
+            case .sinkStatus(let request): steer(request, on: loop) { $0.status() }
+            case .sinkTest(let request): steer(request, on: loop) { $0.test() }
+            case .sinkDeadLetters(let request): steer(request, on: loop) { $0.deadLetters() }
+            case .sinkReplay(let request):
+                steer(request, on: loop, ifLate: "it is still queueing the records, and continues") { $0.replay() }
+            case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
     }
@@ -52,6 +58,26 @@ final class MemberReporter: Sendable {
         -> EventLoopFuture<Moonraftpb_MemberReport>
     {
         guard let directory = policy?.sinkDirectory else { return loop.makeSucceededFuture(.init()) }
+        return runOnThread(for: loop, ifLate: "its audit files cannot be read in time") {
+            Self.search(request, in: directory)
+        }
+    }
+
+    private func steer(
+        _ request: Moonraftpb_SinkRequest, on loop: any EventLoop,
+        ifLate problem: String = "the files of its sinks cannot be read in time",
+        _ work: @escaping @Sendable (SinkReporter) -> Moonraftpb_MemberReport
+    ) -> EventLoopFuture<Moonraftpb_MemberReport> {
+        guard let sinks = policy?.outbound, request.selects(member: member) else {
+            return loop.makeSucceededFuture(.init())
+        }
+        let reporter = SinkReporter(sinks: sinks, member: member, request: request)
+        return runOnThread(for: loop, ifLate: problem) { work(reporter) }
+    }
+
+    private func runOnThread(
+        for loop: any EventLoop, ifLate problem: String, _ work: @escaping @Sendable () -> Moonraftpb_MemberReport
+    ) -> EventLoopFuture<Moonraftpb_MemberReport> {
         guard searches.add(1, ordering: .relaxed).newValue <= Self.maxSearches else {
             searches.subtract(1, ordering: .relaxed)
             return loop.makeSucceededFuture(.with { $0.problem = "too many searches are running" })
@@ -59,10 +85,10 @@ final class MemberReporter: Sendable {
         // A promise ignores its second result.
         let promise = loop.makePromise(of: Moonraftpb_MemberReport.self)
         let timer = loop.scheduleTask(in: Self.timeout) {
-            promise.succeed(.with { $0.problem = "its audit files cannot be read in time" })
+            promise.succeed(.with { $0.problem = problem })
         }
-        OwnedThread(name: "audit-search") { [self] in
-            let report = Self.search(request, in: directory)
+        OwnedThread(name: "member-query") { [self] in
+            let report = work()
             searches.subtract(1, ordering: .relaxed)
             promise.succeed(report)
         }.detach()

@@ -28,6 +28,7 @@ enum Method: Int, CaseIterable {
     case consoleFigures, consoleActivity, consoleViewer
     case call
     case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
+    case sinkStatus, sinkTest, sinkDeadLetters, sinkReplay
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -54,6 +55,7 @@ enum Method: Int, CaseIterable {
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
         case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan, .diagnose, .emergencyDiagnose:
             "moonraftpb.Inspection"
+        case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay: "moonraftpb.Sinks"
         case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
@@ -133,6 +135,10 @@ enum Method: Int, CaseIterable {
         case .memberPlugins: "Plugins"
         case .diagnose: "Diagnose"
         case .emergencyDiagnose: "EmergencyDiagnose"
+        case .sinkStatus: "Status"
+        case .sinkTest: "Test"
+        case .sinkDeadLetters: "DeadLetters"
+        case .sinkReplay: "Replay"
         }
     }
 
@@ -150,11 +156,16 @@ enum Method: Int, CaseIterable {
     var waitsForOthers: Bool { self == .lock || self == .campaign }
 
     /// Whether a call asks all members. Such calls are not reported as slow either.
-    var asksAllMembers: Bool { [.auditSearch, .history, .diagnose, .emergencyDiagnose].contains(self) }
+    var asksAllMembers: Bool {
+        concernsSinks || [.auditSearch, .history, .diagnose, .emergencyDiagnose].contains(self)
+    }
+
+    private var concernsSinks: Bool { service == Method.sinkStatus.service }
 
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
-        service == Method.pluginList.service || [.auditSearch, .memberPlugins, .scan, .diagnose].contains(self)
+        service == Method.pluginList.service || concernsSinks
+            || [.auditSearch, .memberPlugins, .scan, .diagnose].contains(self)
     }
 
     /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.

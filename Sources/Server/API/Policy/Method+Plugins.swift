@@ -50,7 +50,7 @@ extension Method {
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
-            .emergencyDiagnose:
+            .emergencyDiagnose, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay:
             nil
         }
     }
@@ -72,6 +72,9 @@ extension Method {
         case .pluginList, .pluginStatus, .memberPlugins: .pluginList
         case .pluginReload: .pluginReload
         case .pluginRunJob: .pluginRun
+        case .sinkStatus, .sinkDeadLetters: .sinkList
+        case .sinkTest: .sinkTest
+        case .sinkReplay: .sinkReplay
         case .scan: .pluginScan
         case .pluginGetPiece: .pluginDownload
         case .importData: .importData

@@ -28,7 +28,8 @@ enum RequestOps {
         // Show the user of a login but never the password.
         case .memberAdd: request.name = try texts(message, field: 1).joined(separator: ",")
         case .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet,
-            .roleDelete, .pluginPutPiece, .pluginGetPiece, .pluginRunJob:
+            .roleDelete, .pluginPutPiece, .pluginGetPiece, .pluginRunJob, .sinkStatus, .sinkTest, .sinkDeadLetters,
+            .sinkReplay:
             request.name = try lastText(message, field: 1)
         case .userGrantRole, .userRevokeRole:
             request.name = try lastText(message, field: 1) + " " + lastText(message, field: 2)

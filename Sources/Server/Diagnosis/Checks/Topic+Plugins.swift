@@ -284,6 +284,7 @@ extension Topic {
                         The line "sink cannot deliver" in the log has the reason. The member tries again by \
                         itself.
                         """,
+                    command: "moonctl sink status",
                     detector: .member { member in
                         member.series("moonraft_plugin_sink_up", equal: 0).map {
                             "The sink \($0["sink"] ?? "") of the plugin \($0["plugin"] ?? "") cannot deliver."
@@ -301,7 +302,8 @@ extension Topic {
                     ]),
                 Check(
                     name: "dead-letters", severity: .warning,
-                    advice: "They are in DATA/sinks/dead-letters. Send them yourself if they matter.",
+                    advice: "Remove the cause, then send them again with `moonctl sink replay`.",
+                    command: "moonctl sink dead-letters",
                     detector: .member { member in
                         member.hour.increases("moonraft_plugin_sink_dead_letters_total", by: "plugin").map {
                             "\(Quantity.whole($0.value)) lines of the plugin \($0.key) were given up in the last hour."
@@ -315,6 +317,25 @@ extension Topic {
                                 """
                                 {{ printf "%.0f" $value }} lines of {{ $labels.plugin }} on {{ $labels.instance }} \
                                 were given up.
+                                """)
+                    ]),
+                Check(
+                    name: "outbox-orphaned", severity: .warning,
+                    advice: "Its sink was renamed or removed. Send the records with `moonctl sink replay --from`.",
+                    command: "moonctl sink status",
+                    detector: .member { member in
+                        member.series("moonraft_plugin_sink_orphaned", equal: 1).map {
+                            "No sink sends the outbox \($0["plugin"] ?? "")/\($0["sink"] ?? "")."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftOrphanedOutbox", .warning, for: "5m",
+                            "moonraft_plugin_sink_orphaned == 1",
+                            summary:
+                                """
+                                No sink sends the outbox {{ $labels.plugin }}/{{ $labels.sink }} on \
+                                {{ $labels.instance }}.
                                 """)
                     ]),
             ]),

@@ -1,0 +1,35 @@
+import DequeModule
+import MoonraftText
+
+/// Knows since when the oldest line of a backlog waits, without a time for each line. A pure value.
+struct BacklogAge: Sendable {
+    /// At this number every second mark is dropped. The age can then be too high, but never too low.
+    static let maxMarks = 4096
+
+    /// The lines from this number on have arrived at this time or later. Lines count from 0.
+    private(set) var marks: Deque<(line: UInt64, time: Double)> = []
+
+    /// Seconds since 1970; nil if no line waits.
+    var oldest: Double? { marks.first?.time }
+
+    mutating func noteArrival(ofLine line: UInt64, at time: Double) {
+        if let last = marks.last, time - last.time < 1 { return }
+        if marks.count == Self.maxMarks { marks = Deque(stride(from: 0, to: marks.count, by: 2).map { marks[$0] }) }
+        marks.append((line, time))
+    }
+
+    mutating func noteSettled(_ settled: UInt64, of accepted: UInt64) {
+        if settled >= accepted { return marks.removeAll(keepingCapacity: true) }
+        while marks.count > 1, marks[1].line <= settled { marks.removeFirst() }
+    }
+
+    /// The time in the header of a syslog message, or the first field `time`. An outbox keeps no other times.
+    static func time(in record: ArraySlice<UInt8>) -> Double? {
+        let words = record.split(separator: UInt8(ascii: " "), maxSplits: 2)
+        if words.count == 3, let time = Timestamp.parse(String(decoding: words[1], as: UTF8.self)) { return time }
+        let field = Array(#""time":""#.utf8)
+        guard let start = record.indices.first(where: { record[$0...].starts(with: field) }) else { return nil }
+        let text = record[(start + field.count)...].prefix { $0 != UInt8(ascii: "\"") }
+        return Timestamp.parse(String(decoding: text, as: UTF8.self))
+    }
+}

@@ -1,0 +1,146 @@
+import ArgumentParser
+import Moonraft
+import MoonraftAdminWire
+
+/// `sink`: the webhooks and syslog servers of plugins, on all members.
+struct SinkCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "sink", abstract: "Shows and steers the delivery to webhooks and syslog servers.",
+        subcommands: [DeadLetters.self, Replay.self, Status.self, Test.self])
+
+    struct Members: ParsableArguments {
+        @Option(help: "The name of one member. (default: all members)")
+        var member: String?
+
+        func request(sink: String?) -> Moonraftpb_SinkRequest {
+            var request = Moonraftpb_SinkRequest()
+            request.sink = sink ?? ""
+            request.member = member ?? ""
+            return request
+        }
+    }
+
+    struct Status: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "status", abstract: "Prints the backlog, its age and the last error of each sink.",
+            discussion: """
+                EXAMPLES:
+                  # Do the audit records arrive?
+                  moonctl sink status
+                """)
+
+        @Argument(help: "PLUGIN/NAME, such as audit-log/webhook. (default: all sinks)")
+        var sink: String?
+        @OptionGroup var members: Members
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: SinkStatusReport.self)
+            let response: Moonraftpb_SinkResponse = try await session.call(.sinkStatus, members.request(sink: sink))
+            try session.print(SinkStatusReport(sinks: response.sinks))
+            for orphan in Set(response.sinks.filter(\.orphaned).map(\.sink)).sorted() {
+                let command = "moonctl sink replay SINK --from \(orphan)"
+                session.warn(Columns.line("Warning: no plugin sends the records of \(orphan). Run: \(command)"))
+            }
+            try session.requireAllMembers(response)
+        }
+    }
+
+    struct Test: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "test", abstract: "Sends a test record from each member, and prints the responses.",
+            discussion: """
+                The record does not wait behind the backlog, and is not sent again.
+
+                EXAMPLES:
+                  # Why does the receiver take nothing?
+                  moonctl sink test audit-log/webhook
+                """)
+
+        @Argument(help: "PLUGIN/NAME, such as audit-log/webhook.")
+        var sink: String
+        @OptionGroup var members: Members
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: SinkTestReport.self)
+            let response: Moonraftpb_SinkResponse = try await session.call(.sinkTest, members.request(sink: sink))
+            try session.print(SinkTestReport(sinks: response.sinks))
+            try session.requireAllMembers(response)
+            if !response.sinks.allSatisfy(\.accepted) { throw CommandError(.error, nil) }
+        }
+    }
+
+    struct DeadLetters: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "dead-letters", abstract: "Prints the newest records that were given up, with the reasons.",
+            discussion: """
+                EXAMPLES:
+                  # What has the receiver rejected?
+                  moonctl sink dead-letters audit-log/webhook
+                """)
+
+        @Argument(help: "PLUGIN/NAME, such as audit-log/webhook. (default: all sinks)")
+        var sink: String?
+        @Option(help: "How many of each sink and member, up to 1000.")
+        var last: UInt32 = 20
+        @OptionGroup var members: Members
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: DeadLetterReport.self)
+            var request = members.request(sink: sink)
+            request.limit = last
+            let response: Moonraftpb_SinkResponse = try await session.call(.sinkDeadLetters, request)
+            try session.print(DeadLetterReport(sinks: response.sinks))
+            for sink in response.sinks where sink.deadLetters > sink.letters.count {
+                let share = "\(sink.letters.count) of \(sink.deadLetters)"
+                session.warn(Columns.line("\(sink.sink) on \(sink.member): these are the newest \(share)."))
+            }
+            try session.requireAllMembers(response)
+        }
+    }
+
+    struct Replay: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "replay", abstract: "Sends dead letters again, or the records of an orphaned sink.",
+            discussion: """
+                The command ends when the records are queued on disk. `sink status` shows how many still wait.
+
+                EXAMPLES:
+                  # The receiver has been repaired
+                  moonctl sink replay audit-log/webhook
+                  # The binding "audit-log" has been renamed to "trail"
+                  moonctl sink replay trail/webhook --from audit-log/webhook
+                """)
+
+        /// An old change can replace a newer one at the receiver.
+        static let isDangerous = true
+
+        @Argument(help: "The sink that sends: PLUGIN/NAME, such as audit-log/webhook.")
+        var sink: String
+        @Option(help: "An orphaned sink, whose outbox and dead letters are sent instead.")
+        var from: String?
+        @OptionGroup var members: Members
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: SinkReplayReport.self)
+            var request = members.request(sink: sink)
+            request.from = from ?? ""
+            let response: Moonraftpb_SinkResponse = try await session.call(.sinkReplay, request)
+            try session.print(SinkReplayReport(sinks: response.sinks))
+            try session.requireAllMembers(response)
+        }
+    }
+}
+
+extension Session {
+    /// Fails if a member has not done its part, because a script must not take a part of the cluster for the whole.
+    fileprivate func requireAllMembers(_ response: Moonraftpb_SinkResponse) throws(CommandError) {
+        for problem in response.problems {
+            warn(Columns.line("Warning: no result from \(problem.member): \(problem.message)"))
+        }
+        if !response.problems.isEmpty { throw CommandError(.error, nil) }
+    }
+}
