@@ -19,7 +19,7 @@ function M.init(conf)
     sinks[#sinks + 1] = sink.open(options)
   end
   local function webhook()
-    return { url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
+    return { url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch, gzip = conf.gzip }
   end
   -- The TLS settings are for the receivers that use TLS. If neither does, sink.open reports the mistake.
   local syslog_has_tls = conf.syslog and conf.syslog:find("^tls://")

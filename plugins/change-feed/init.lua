@@ -11,7 +11,7 @@ function M.init(conf)
     sink.open(options):changes{ values = conf.values }
   end
   if conf.url then
-    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
+    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch, gzip = conf.gzip }
   end
   if conf.syslog then open{ syslog = conf.syslog, max_message = conf.max_message, framing = conf.framing } end
 end

@@ -39,6 +39,9 @@ struct RemoteSinkOptions {
             case "source": source = try Self.string(pair)
             case "batch": target.batch = Int(try Self.number(pair, 1...1000))
             case "headers": target.headers = try headers(pair.value)
+            case "gzip":
+                guard let isCompressed = pair.value.boolean else { throw HostError("gzip must be true or false") }
+                target.isCompressed = isCompressed
             case "secret":
                 guard let key = context.configuredSecret(pair.value) else {
                     throw HostError("secret must be a secret of the configuration")

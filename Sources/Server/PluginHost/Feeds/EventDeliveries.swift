@@ -35,6 +35,12 @@ final class EventDeliveries {
     /// Positions of feeds that are not running, by the id of their binding.
     private var parked: [String: Int64] = [:]
     private var origins: FeedOrigins
+    private let restore: RestoreGap
+    /// The revision at the start. A feed that was activated up to here comes with the data.
+    private let firstRevision: Int64
+    private var hasBegun = false
+    /// The feeds that have yet to hear of a forced new cluster.
+    private var unaware: Set<String> = []
     private var isStored = false
     private var isStoreBroken = false
     private static let maxClusterEvents = 1_024
@@ -48,6 +54,8 @@ final class EventDeliveries {
         fatal: @escaping FatalHandler
     ) {
         origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
+        restore = RestoreGap(node.peerInfo.lineage ?? LineageSummary())
+        firstRevision = node.store.currentRevision
         self.node = node
         self.shared = shared
         source = FeedSource(node: node, fatal: fatal)
@@ -61,6 +69,8 @@ final class EventDeliveries {
                 metadata: ["error": "\(error.message)"])
             isStoreBroken = true
         }
+        if restore.isNew { parked = parked.mapValues { _ in 1 } }
+        if restore.forced != nil { unaware = Set(parked.keys) }
         // A member that starts without its database gets all of it back.
         if let revision = node.trustedRevision { moveBack(to: revision + 1) }
     }
@@ -86,7 +96,10 @@ final class EventDeliveries {
         let known = feeds
         feeds = plugins.subscribers.map { subscriber in
             let origin = plugins.set.own.contains { $0.id == subscriber.id } ? nil : activated[subscriber.id]
-            let start = parked.removeValue(forKey: subscriber.id) ?? (isStoreBroken ? 1 : (origin ?? revision) + 1)
+            let isRestored = restore.isNew && (origin.map { $0 <= firstRevision } ?? !hasBegun)
+            let start =
+                parked.removeValue(forKey: subscriber.id)
+                ?? (isStoreBroken || isRestored ? 1 : (origin ?? revision) + 1)
             let old = known.first { $0.statistics.id == subscriber.id }
             return ChangeFeed(
                 index: subscriber.index,
@@ -104,6 +117,14 @@ final class EventDeliveries {
                 parked[id] = origin + 1
             }
         }
+        for i in feeds.indices {
+            guard let gap = restore.forced, unaware.remove(feeds[i].statistics.id) != nil else { continue }
+            announceRestore(of: gap, to: &feeds[i])
+            // The history is intact, so the feed keeps its position.
+            let position = feeds[i].durable
+            feeds[i].record?.revision = position
+        }
+        hasBegun = true
         forgetOldFeeds(plugins)
         isStoreBroken = false
         isStored = false
@@ -223,6 +244,11 @@ final class EventDeliveries {
             }
             return
         }
+        if feed.position.revision == 1, let gap = restore.restored {
+            announceRestore(of: gap, to: &feed)
+            feed.position = FeedPosition(revision: gap.upperBound + 1)
+            return
+        }
         let batch = source.read(from: feed.position, limit: feed.pace.events) { plugins.wants($0, feed.index) }
         if let gap = batch.gap {
             let record = source.gap(gap, batch.isGapDamaged ? "damaged" : "compacted")
@@ -248,6 +274,14 @@ final class EventDeliveries {
             feed.pace.pause(now: Instant.now)
         }
         feed.position = batch.next
+    }
+
+    private func announceRestore(of revisions: ClosedRange<Int64>, to feed: inout ChangeFeed) {
+        logger.warning(
+            "a change feed reports a gap, because the cluster may have lost changes",
+            metadata: ["plugin": "\(feed.statistics.id)", "revision": "\(revisions.upperBound)"])
+        feed.statistics.gaps += 1
+        feed.record = source.gap(revisions, "restored")
     }
 
     private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
