@@ -30,6 +30,14 @@ package struct ExportBatch: Sendable, Equatable {
     }
 }
 
+/// What a receiver did with one record. The text is its explanation.
+package enum RecordVerdict: Sendable, Equatable {
+    case accepted
+    case retry(String)
+    /// The record becomes a dead letter, provided that the receiver accepts others.
+    case rejected(String)
+}
+
 /// The outcome of sending a batch.
 enum ExportOutcome: Sendable, Equatable {
     /// The receiver has the first lines.

@@ -1,5 +1,6 @@
 import CMoonraftCurl
 import Glibc
+import MoonraftBase
 
 /// Posts batches to a webhook with libcurl, over one persistent connection. It blocks.
 ///
@@ -11,6 +12,7 @@ final class WebhookClient: @unchecked Sendable {
     /// How long to wait for a body that only explains the status.
     private static let maxExplanationMilliseconds = 500
 
+    private let owner = ThreadOwner()
     private let target: WebhookTarget
     private let text: ReceiverText
     private let curl = moonraft_curl_create()
@@ -41,6 +43,8 @@ final class WebhookClient: @unchecked Sendable {
 
     /// - Parameter addresses: of the host, IPv6 in brackets. Without any, libcurl looks them up.
     func send(_ batch: ExportBatch, addresses: [String]) -> ExportOutcome {
+        owner.assertCurrent()
+        defer { owner.release() }
         lastResponse = nil
         guard let curl else { return .failed("libcurl cannot start", after: nil) }
         let request: WebhookRequest

@@ -35,11 +35,3 @@ package struct WebhookResponse: Sendable, Equatable {
         self.body = body
     }
 }
-
-/// What a receiver did with one record. The text is its explanation.
-package enum RecordVerdict: Sendable, Equatable {
-    case accepted
-    case retry(String)
-    /// The record becomes a dead letter, provided that the receiver accepts others.
-    case rejected(String)
-}
