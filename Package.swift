@@ -218,9 +218,9 @@ let package = Package(
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftCurl", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads", deque, nio,
-                nioPosix,
+                "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZlib", "MoonraftBase", "MoonraftCryptography",
+                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads",
+                deque, nio, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),

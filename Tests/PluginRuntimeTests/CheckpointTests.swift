@@ -35,8 +35,9 @@ import Testing
         try sink.flush(now: now)
     }
 
-    private func verify(_ signers: [CheckpointKey]) throws -> HashChain.Report {
-        try HashChain.verify([path], key: nil, signers: signers)
+    private func verify(_ signers: [CheckpointKey]) throws -> ChainVerifier.Chain {
+        let report = try ChainVerifier.verify([[path]], key: nil, signers: signers)
+        return try #require(report.chains.first)
     }
 
     @Test func checkpointsCoverWhatWasWritten() throws {
@@ -62,9 +63,9 @@ import Testing
         sink = try open()
         try sink.tick(now: 1301)
         #expect(try verify([publicKey]).signedSequence == 8)
-        let text = try PluginReports.verifyChain([path], key: nil, signers: [publicKey])
+        let text = try PluginReports.verifyChains([[path]], key: nil, signers: [publicKey])
         #expect(text.hasSuffix("signed up to record 8 at 1970-01-01T00:21:41.000000Z\n"))
-        #expect(try PluginReports.verifyChain([path], key: nil).contains("4 signatures were not checked"))
+        #expect(try PluginReports.verifyChains([[path]], key: nil).contains("4 signatures were not checked"))
     }
 
     @Test func aNewChainHasNoSignature() throws {
@@ -84,11 +85,11 @@ import Testing
         }
         try Data(forged.copy).write(to: URL(fileURLWithPath: path))
         #expect(try verify([]).records == 2)
-        let wrong = HashChain.Defect(file: path, line: 2, message: "the signature of checkpoint 2 is wrong")
+        let wrong = ChainVerifier.Defect(file: path, line: 2, message: "the signature of checkpoint 2 is wrong")
         #expect(throws: wrong) { try verify([publicKey]) }
         // Or leaves the checkpoints out.
         try Data(forged.copy.prefix { $0 != 0x0A } + [0x0A]).write(to: URL(fileURLWithPath: path))
-        #expect(throws: HashChain.Defect(file: path, line: 0, message: "no record is signed")) {
+        #expect(throws: ChainVerifier.Defect(file: path, line: 0, message: "no record is signed")) {
             try verify([publicKey])
         }
     }
@@ -99,7 +100,7 @@ import Testing
         sink.close()
         let other = try #require(
             PrivateKey(generating: .p256).flatMap { CheckpointKey(pem: Array($0.publicKey.pem.utf8)) })
-        #expect(throws: HashChain.Defect.self) { try verify([other]) }
+        #expect(throws: ChainVerifier.Defect.self) { try verify([other]) }
         #expect(try verify([other, publicKey]).checkpoints == 1)
     }
 
@@ -113,6 +114,8 @@ import Testing
         out.add(byte: 0x0A)
         try fixture.write("file", String(decoding: out.copy, as: UTF8.self))
         let known = try #require(CheckpointKey(pem: Array(key.publicKey.pem.utf8)))
-        #expect(try HashChain.verify([fixture.root + "/file"], key: nil, signers: [known]).checkpoints == 1)
+        #expect(
+            try ChainVerifier.verify([[fixture.root + "/file"]], key: nil, signers: [known]).chains.first?.checkpoints
+                == 1)
     }
 }

@@ -43,7 +43,7 @@ import Testing
 
     @Test func aFileHasTheDocumentedDefaults() throws {
         let options = try opened("path = 'a/b'")
-        #expect(options.path == "a/b" && options.target == .file && options.mode == 0o600 && options.sync == .batch)
+        #expect(options.path == "a/b" && options.target == .file && options.mode == nil && options.sync == .batch)
         #expect(options.maxBytes == 67_108_864 && options.maxAge == 0 && options.maxFiles == 10)
         #expect(!options.isChained && options.checkpointInterval == 60)
     }

@@ -92,7 +92,7 @@ import Testing
             "\(directory)/\($0)"
         }
         #expect(files.count == 2)
-        #expect(try HashChain.verify(files, key: nil).records == 2)
+        #expect(try ChainVerifier.verify([files], key: nil).records == 2)
     }
 
     @Test func aDeletedFileIsMadeAgain() throws {
@@ -108,7 +108,7 @@ import Testing
             if now == 1 { try FileManager.default.removeItem(atPath: path) }
             try sink.tick(now: now)
         }
-        #expect(try HashChain.verify([path], key: nil).firstSequence == 2)
+        #expect(try ChainVerifier.verify([[path]], key: nil).chains.first?.firstSequence == 2)
     }
 
     @Test(arguments: ["../x", "/x", "a/../b", ".x", "a//b", "", "a/b/c/d/e", "a b", "-x"])
@@ -159,13 +159,13 @@ import Testing
             #expect(throws: SinkError.self) { try write(sink, "no object") }
             sink.close()
         }
-        let files = try FileManager.default.contentsOfDirectory(atPath: directory).sorted().map { "\(directory)/\($0)" }
-        let ordered = files.filter { !$0.hasSuffix("x.log") } + files.filter { $0.hasSuffix("x.log") }
+        let ordered = RotatedFiles.all(of: directory + "/x.log")
         #expect(ordered.count > 1)
-        let report = try HashChain.verify(ordered, key: key)
-        #expect(report.records == 12 && report.firstSequence == 1 && report.lastSequence == 12)
-        #expect(try PluginReports.verifyChain(ordered, key: key).hasPrefix("12 records hold, 1 to 12\n"))
-        if key != nil { #expect(throws: HashChain.Defect.self) { try HashChain.verify(ordered, key: nil) } }
+        let report = try ChainVerifier.verify([ordered], key: key)
+        #expect(
+            report.records == 12 && report.chains.first?.firstSequence == 1 && report.chains.first?.lastSequence == 12)
+        #expect(try PluginReports.verifyChains([ordered], key: key).hasPrefix("12 records hold, 1 to 12\n"))
+        if key != nil { #expect(throws: ChainVerifier.Defect.self) { try ChainVerifier.verify([ordered], key: nil) } }
         // Every byte of a small file matters.
         let path = directory + "/spoiled"
         let lines = try ordered.map(read).joined().split(separator: "\n").prefix(3).map(String.init)
@@ -174,22 +174,22 @@ import Testing
             var spoiled = text
             spoiled[i] ^= 1
             try Data(spoiled).write(to: URL(fileURLWithPath: path))
-            #expect(throws: HashChain.Defect.self, "byte \(i)") { try HashChain.verify([path], key: key) }
+            #expect(throws: ChainVerifier.Defect.self, "byte \(i)") { try ChainVerifier.verify([[path]], key: key) }
         }
         func check(_ lines: [String]) throws -> String {
             try (lines.joined(separator: "\n") + "\n").write(toFile: path, atomically: false, encoding: .utf8)
             do {
-                return "\(try HashChain.verify([path], key: key).records)"
+                return "\(try ChainVerifier.verify([[path]], key: key).records)"
             } catch { return error.message }
         }
         #expect(try check(lines) == "3")
-        #expect(try check([lines[0], lines[2]]) == "record 3 follows record 1: missing or out of order")
-        #expect(try check([lines[1], lines[0]]) == "record 1 follows record 2: missing or out of order")
-        #expect(try check([lines[0], lines[0]]) == "record 1 follows record 1: missing or out of order")
+        #expect(try check([lines[0], lines[2]]) == "record 2 is missing")
+        #expect(try check([lines[1], lines[0]]) == "2")
+        #expect(try check([lines[0], lines[0]]) == "1")
         #expect(try check([lines[1], lines[2]]) == "2")
         try (lines[0] + "\n" + lines[1].dropLast(3)).write(toFile: path, atomically: false, encoding: .utf8)
-        #expect(throws: HashChain.Defect(file: path, line: 2, message: "the last line is not finished")) {
-            try HashChain.verify([path], key: key)
+        #expect(throws: ChainVerifier.Defect(file: path, line: 2, message: "the last line is not finished")) {
+            try ChainVerifier.verify([[path]], key: key)
         }
     }
 
@@ -239,7 +239,7 @@ import Testing
             lines.split(separator: "\n").count == 4 && lines.hasPrefix(before) && !lines.contains("/secret/d")
                 && lines.contains("key_hash"))
         events.shutdown()
-        #expect(try HashChain.verify([path], key: nil).records == 4)
+        #expect(try ChainVerifier.verify([[path]], key: nil).records == 4)
 
         let relaxed = try fixture.load(
             "[[plugin]]\nname = \"p\"\nallow_relax = true\n[plugin.failure]\naudit = \"open\"\n[plugin.match]\nstages = [\"completed\"]\nrpcs = [\"put\"]"

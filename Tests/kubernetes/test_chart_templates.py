@@ -264,3 +264,9 @@ def test_the_generated_files_are_current(tmp_path):
     for file in filter(lambda path: path.is_file(), tmp_path.rglob("*")):
         committed = ROOT / "deploy" / file.relative_to(tmp_path)
         assert committed.read_text() == file.read_text(), "run scripts/render-manifests.sh"
+
+
+def test_a_sidecar_comes_after_the_member():
+    shipper = {"name": "shipper", "image": "shipper:1", "volumeMounts": [{"name": "data", "mountPath": "/data", "readOnly": True}]}
+    member, sidecar = render(extraContainers=[shipper])["StatefulSet", "moonraft"]["spec"]["template"]["spec"]["containers"]
+    assert member["name"] == "moonraft" and sidecar == shipper

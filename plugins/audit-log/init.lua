@@ -1,4 +1,4 @@
--- Writes one line of JSON for each stage of each request: to a file, a webhook, a syslog server, or several of them.
+-- Writes one line of JSON for each stage of each request: to any of a file, standard output, a webhook and a syslog server.
 --
 -- `init` declares what to write. The node then writes the records itself, so no Lua runs for a request.
 local sinks = {}
@@ -10,11 +10,13 @@ function M.init(conf)
     sinks[#sinks + 1] = sink.open{
       path = conf.path, max_bytes = conf.max_bytes, max_age = conf.max_age, max_files = conf.max_files,
       sync = conf.sync, chain = conf.chain, chain_key = conf.chain_key, sign_key = conf.sign_key,
-      checkpoint = conf.checkpoint,
+      checkpoint = conf.checkpoint, mode = conf.mode, group = conf.group,
     }
   end
+  if conf.stdout then sinks[#sinks + 1] = sink.open{ stdout = true, chain = conf.chain, chain_key = conf.chain_key } end
   local function open(options, uses_tls)
     options.timeout, options.give_up, options.max_bytes = conf.timeout, conf.give_up, conf.max_waiting
+    options.chain, options.chain_key = conf.chain, conf.chain_key
     if uses_tls then options.ca, options.certificate, options.key = conf.ca, conf.certificate, conf.key end
     sinks[#sinks + 1] = sink.open(options)
   end
@@ -32,7 +34,7 @@ function M.init(conf)
   if conf.syslog then
     open({ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message, framing = conf.framing }, syslog_has_tls or not conf.url)
   end
-  if #sinks == 0 then return false, "set path, url or syslog" end
+  if #sinks == 0 then return false, "set path, stdout, url or syslog" end
   for _, out in ipairs(sinks) do
     out:records{
       level = conf.level, rules = conf.rules, hash_key = conf.hash_key, key_hash = conf.key_hash,

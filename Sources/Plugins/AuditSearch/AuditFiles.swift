@@ -4,6 +4,8 @@ import MoonraftPluginSinks
 /// Finds the files of audit sinks.
 package enum AuditFiles {
     private static let maxDepth = 4
+    /// These have only some of the records of a sink to another system.
+    private static let skippedDirectories = ["outbox", "dead-letters"]
 
     /// The files at these paths with their rotated ones. Each array has the files of one sink, oldest first.
     ///
@@ -12,7 +14,7 @@ package enum AuditFiles {
         var chains: [[String]] = []
         var known: Set<String> = []
         for path in paths.flatMap({ isDirectory($0) ? sinks(in: $0, depth: 1) : [$0] }) {
-            let files = RotatedFiles.stamp(of: path) == nil ? RotatedFiles.all(of: path) : [path]
+            let files = RotatedFiles.isRotated(path) ? [path] : RotatedFiles.all(of: path)
             let new = files.filter { known.insert($0).inserted }
             if new.isEmpty { continue }
             // The shell's `audit.jsonl*` names the rotated files one by one.
@@ -26,23 +28,27 @@ package enum AuditFiles {
     }
 
     private static func inOrder(_ files: [String]) -> [String] {
-        files.filter { RotatedFiles.stamp(of: $0) != nil }.sorted()
-            + files.filter { RotatedFiles.stamp(of: $0) == nil }
+        RotatedFiles.oldestFirst(files.filter(RotatedFiles.isRotated)) + files.filter { !RotatedFiles.isRotated($0) }
     }
 
-    private static func isDirectory(_ path: String) -> Bool {
+    package static func isDirectory(_ path: String) -> Bool {
         var info = stat()
         return stat(path, &info) == 0 && info.st_mode & S_IFMT == S_IFDIR
     }
 
     private static func sinks(in directory: String, depth: Int) -> [String] {
         var found: [String] = []
+        var seen: Set<String> = []
         for name in RotatedFiles.names(in: directory).sorted() where !name.hasPrefix(".") {
             let path = "\(directory)/\(name)"
             if isDirectory(path) {
-                if depth < maxDepth { found += sinks(in: path, depth: depth + 1) }
-            } else if RotatedFiles.stamp(of: path) == nil && RotatedFiles.all(of: path).contains(where: hasRecords) {
-                found.append(path)
+                if depth < maxDepth && !skippedDirectories.contains(name) { found += sinks(in: path, depth: depth + 1) }
+            } else {
+                // After a rotation, the current file may not exist yet.
+                let sink = RotatedFiles.current(of: path)
+                if seen.insert(sink).inserted && RotatedFiles.all(of: sink).contains(where: hasRecords) {
+                    found.append(sink)
+                }
             }
         }
         return found
@@ -50,14 +56,9 @@ package enum AuditFiles {
 
     /// Whether a file begins with an audit record.
     private static func hasRecords(_ path: String) -> Bool {
-        let mark = Array("{\"id\":\"".utf8)
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0 else { return false }
-        defer { close(descriptor) }
-        var start = [UInt8](repeating: 0, count: 256)
-        let count = read(descriptor, &start, start.count)
-        guard count > 0, start.starts(with: mark) else { return false }
+        guard let reader = try? LineReader(path), let lines = try? reader.next() else { return false }
+        let start = withExtendedLifetime(reader) { String(decoding: lines.prefix(256), as: UTF8.self) }
         // Feed lines have a similar beginning.
-        return String(decoding: start.prefix(count), as: UTF8.self).contains("\"stage\":")
+        return start.hasPrefix("{\"id\":\"") && start.contains("\"stage\":")
     }
 }

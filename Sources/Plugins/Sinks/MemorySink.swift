@@ -28,13 +28,16 @@ package final class MemorySink: PluginSink {
         self.options = options
         self.target = target
         chain = HashChain(key: options.chainKey)
-        if let last = target.lines.last, let link = HashChain.link(Array(last.utf8)[...]) { chain.resume(after: link) }
+        if let last = target.lines.last, let link = HashChain.link(Array(last.utf8)[...]) {
+            chain.resume(after: link.head)
+        }
         written = chain
     }
 
     package func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError) {
         if let failure = target.failure { throw SinkError(failure) }
-        if options.isChained {
+        // The records of other sinks come with their chain (``SinkSequence``).
+        if options.isChained && options.target == .file {
             let linked = TextBuffer()
             guard chain.append(line, to: linked) else { throw SinkError("a chained sink takes JSON objects") }
             batch.append(String(decoding: linked.bytes(), as: UTF8.self))

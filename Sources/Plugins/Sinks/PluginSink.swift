@@ -15,7 +15,10 @@ package struct SinkOptions: Sendable, Equatable {
     package var maxAge = 0.0
     /// Old files that are kept.
     package var maxFiles = 10
-    package var mode: UInt32 = 0o600
+    /// With nil for both, a new file is private, and an existing one stays as it is.
+    package var mode: UInt32?
+    /// A name or a number.
+    package var group: String?
     package var sync = Sync.batch
     package var isChained = false
     package var chainKey: [UInt8]?

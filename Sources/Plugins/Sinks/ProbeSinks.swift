@@ -29,11 +29,20 @@ package final class ProbeSinks: Sendable {
     }
 
     private static func probe(_ options: SinkOptions, in directory: String) throws(SinkError) {
-        try FileSink.makeDirectories(directory, below: options.path)
+        // The set may never run, so nobody gets access yet.
+        try FileAccess(SinkOptions(path: options.path)).makeDirectories(directory, below: options.path)
         let path = "\(directory)/\(options.path)"
-        let isNew = access(path, F_OK) != 0
-        close(try FileSink.openRegularFile(path, for: options))
-        if isNew { unlink(path) }
+        var info = stat()
+        let exists = lstat(path, &info) == 0
+        if exists { close(try FileAccess.openRegularFile(path)) }
+        if !exists || options.group != nil {
+            // Not under the sink's own name: after a rotation, the running sink may create that file at any moment.
+            let trial = String(path.reversed().drop { $0 != "/" }.reversed()) + ".probe"
+            let descriptor = try FileAccess.openRegularFile(trial)
+            defer { close(descriptor) }
+            unlink(trial)
+            try FileAccess(options).apply(to: descriptor, at: path)
+        }
         if options.isChained { _ = try FileSink.endOfChain(at: path) }
     }
 }

@@ -1,65 +1,76 @@
-import CMoonraftSupport
-import Glibc
 import MoonraftText
 
-/// Numbers the audit records that one sink sends to another system, so its receiver can see a gap. A record keeps its
-/// number even if it is lost afterwards. Confined to the sink's thread.
-///
-/// The file holds the last number as 20 digits and a newline. It is overwritten in place, within one sector.
+/// Numbers and chains the audit records that one sink sends to another system, so that a gap or a change can be found
+/// there. A record keeps its number even if it is lost afterwards. Confined to the sink's thread.
 package final class SinkSequence {
+    private let isChained: Bool
+    private let sinkField: [UInt8]
+    private var chain: HashChain
+    private let named = TextBuffer()
+    private var headFile: ChainHeadFile?
+    /// Version 0.6 keeps only the number, in a file of its own. It is written at the end, for a rollback.
+    private var numberFile: AtomicFile?
+    private var saved: UInt64 = 0
+
     /// What ``add(_:to:)`` adds to a line, at most.
-    package static let addedBytes = ",\"seq\":".utf8.count + digits
-    private static let digits = 20
-
-    private let path: String
-    /// -1 without a file.
-    private var descriptor: Int32 = -1
-    private var last: Int64 = 0
-    private var saved: Int64 = 0
-
-    /// - Parameter file: nil if the numbers need not survive a restart.
-    package init(_ file: AtomicFile?) throws(SinkError) {
-        path = file?.path ?? ""
-        guard let file else { return }
-        if let text = try file.read(maximum: 64) {
-            guard let number = Int64(text.dropLast()), (0..<Int64.max / 2).contains(number) else {
-                throw SinkError("\(path): not a sequence number; remove the file to start again at 1")
-            }
-            last = number
-            saved = number
-        } else {
-            try file.replace(String(decoding: Self.text(0), as: UTF8.self))
-        }
-        descriptor = moonraft_open(path, O_WRONLY | O_NOFOLLOW, 0)
-        guard descriptor >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
+    package static func addedBytes(_ options: SinkOptions) -> Int {
+        let number = #","seq":"#.utf8.count + ChainHeadFile.digits
+        guard options.isChained else { return number }
+        let name = options.owner.utf8.count + options.path.utf8.count
+        return number + #","sink":"/","prev":"","hash":"""#.utf8.count + name + 2 * HashChain.start.count
     }
 
-    deinit { if descriptor >= 0 { close(descriptor) } }
+    /// - Parameter directory: nil if the chain need not survive a restart.
+    package init(_ options: SinkOptions, directory: String?) throws(SinkError) {
+        isChained = options.isChained
+        // Several sinks of a member can end in one log store.
+        sinkField = Array((",\"sink\":" + "\(options.owner)/\(options.path)".quotedForJSON).utf8)
+        chain = HashChain(key: options.chainKey)
+        guard let directory else { return }
+        let name = "\(options.owner)+\(options.path)"
+        let headFile = try ChainHeadFile(AtomicFile(directory: directory, name: ".sent-\(name)"))
+        chain.resume(after: headFile.head)
+        let numberFile = AtomicFile(directory: directory, name: ".sequence-\(name)")
+        if let text = try numberFile.read(maximum: 64) {
+            guard let number = UInt64(text.dropLast()), number < 1 << 62 else {
+                throw SinkError("\(numberFile.path): not a sequence number; remove the file")
+            }
+            if number > chain.sequence { chain.resume(after: HashChain.Head(sequence: number)) }
+            self.numberFile = numberFile
+        }
+        self.headFile = headFile
+        saved = chain.sequence
+    }
 
-    /// Adds a JSON object with at least one field to `out`, with the next number as its last field.
+    package func close() {
+        let text = TextBuffer()
+        text.add(padded: Int64(clamping: chain.sequence), ChainHeadFile.digits)
+        try? numberFile?.replace(String(decoding: text.bytes(), as: UTF8.self) + "\n")
+    }
+
+    /// Adds a JSON object with at least one field to `out`, with the next number and the chain fields at its end.
     package func add(_ line: UnsafeRawBufferPointer, to out: TextBuffer) {
-        last += 1
-        out.add(UnsafeRawBufferPointer(rebasing: line.dropLast()))
-        out.add(",\"seq\":")
-        out.add(decimal: last)
-        out.add("}")
+        let fields = UnsafeRawBufferPointer(rebasing: line.dropLast())
+        if isChained {
+            named.clear(keeping: 1 << 20)
+            named.add(fields)
+            named.add(sinkField)
+            named.add("}")
+            _ = chain.append(named.bytes(), to: out)
+        } else {
+            chain.resume(after: HashChain.Head(sequence: chain.sequence + 1))
+            out.add(fields)
+            out.add(",\"seq\":")
+            out.add(decimal: chain.sequence)
+            out.add("}")
+        }
     }
 
     /// Syncs the last number. Call it before the lines can be sent, or a crash would give their numbers to other
     /// records.
     package func save() throws(SinkError) {
-        guard descriptor >= 0, saved != last else { return }
-        let text = Self.text(last)
-        guard pwrite(descriptor, text, text.count, 0) == text.count, fdatasync(descriptor) == 0 else {
-            throw SinkError("\(path): \(FileReading.reason(errno))")
-        }
-        saved = last
-    }
-
-    private static func text(_ number: Int64) -> [UInt8] {
-        let out = TextBuffer(capacity: digits + 1)
-        out.add(padded: number, digits)
-        out.add("\n")
-        return out.copy
+        guard saved != chain.sequence else { return }
+        try headFile?.save(chain.head, isSynced: true)
+        saved = chain.sequence
     }
 }

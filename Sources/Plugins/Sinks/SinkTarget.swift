@@ -1,6 +1,7 @@
 /// Where the lines of a sink go.
 package enum SinkTarget: Sendable, Equatable {
     case file
+    case standardOutput
     case webhook(WebhookTarget)
     case syslog(SyslogTarget)
 }

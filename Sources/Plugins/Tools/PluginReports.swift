@@ -86,21 +86,29 @@ package enum PluginReports {
         try PluginPackage(directory: path).digest + "\n"
     }
 
-    /// Verifies the hash chain of files, oldest first, and the signatures of its checkpoints.
-    ///
-    /// - Throws: the first invalid line.
-    package static func verifyChain(
-        _ paths: [String], key: [UInt8]?, signers: [CheckpointKey] = []
-    ) throws(HashChain.Defect) -> String {
-        let report = try HashChain.verify(paths, key: key, signers: signers)
+    /// Verifies the hash chains in these files, and the signatures of their checkpoints.
+    package static func verifyChains(
+        _ sinks: [[String]], key: [UInt8]?, signers: [CheckpointKey] = []
+    ) throws(ChainVerifier.Defect) -> String {
+        let report = try ChainVerifier.verify(sinks, key: key, signers: signers)
         guard report.records > 0 else { return "no records\n" }
-        return "\(report.records) records hold, \(report.firstSequence) to \(report.lastSequence)\n"
-            + "last hash \(report.lastHash)\n"
-            + (report.firstSequence > 1 ? "records 1 to \(report.firstSequence - 1) are not in these files\n" : "")
-            + signatures(report, areChecked: !signers.isEmpty)
+        var text = ""
+        for chain in report.chains {
+            if report.chains.count > 1 { text += "\(chain.origin):\n" }
+            text += "\(chain.records) records hold, \(chain.firstSequence) to \(chain.lastSequence)\n"
+            text += "last hash \(chain.lastHash)\n"
+            if chain.firstSequence > 1 { text += "records 1 to \(chain.firstSequence - 1) are not in these files\n" }
+            text += signatures(chain, areChecked: !signers.isEmpty)
+        }
+        if report.repeats > 0 { text += "repeated records: \(report.repeats)\n" }
+        if report.otherLines > 0 { text += "lines without a record: \(report.otherLines)\n" }
+        if !report.addedFields.isEmpty {
+            text += "added fields, which no hash covers: \(report.addedFields.sorted())\n"
+        }
+        return text
     }
 
-    private static func signatures(_ report: HashChain.Report, areChecked: Bool) -> String {
+    private static func signatures(_ report: ChainVerifier.Chain, areChecked: Bool) -> String {
         if report.checkpoints == 0 { return "" }
         if !areChecked { return "\(report.checkpoints) signatures were not checked; --public-key checks them\n" }
         let rest = report.lastSequence - report.signedSequence

@@ -27,7 +27,7 @@ struct AuditVerifyCommand: ParsableCommand {
         completion: .file())
     var publicKeys: [String] = []
 
-    @Argument(help: "Audit files. Their rotated files are checked too.", completion: .file())
+    @Argument(help: "Audit files, or exports of a log store. Rotated files are checked too.", completion: .file())
     var files: [String]
 
     func run() throws {
@@ -39,8 +39,14 @@ struct AuditVerifyCommand: ParsableCommand {
             }
             return signer
         }
-        for chain in AuditFiles.chains(files) {
-            print(try PluginReports.verifyChain(chain, key: key, signers: signers), terminator: "")
+        // The parts of an export belong together. Two file sinks in a member's directory have a chain each.
+        let named = AuditFiles.chains(files.filter { !AuditFiles.isDirectory($0) })
+        let found = AuditFiles.chains(files.filter(AuditFiles.isDirectory))
+        guard !named.isEmpty || !found.isEmpty else {
+            throw ConfigurationError(message: "no audit file in \(files.joined(separator: ", "))")
+        }
+        for sinks in [named] + found.map({ [$0] }) where !sinks.isEmpty {
+            print(try PluginReports.verifyChains(sinks, key: key, signers: signers), terminator: "")
         }
     }
 

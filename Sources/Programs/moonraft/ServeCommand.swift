@@ -28,6 +28,14 @@ struct ServeCommand: ParsableCommand {
         completion: .settings)
     var arguments: [String] = []
 
+    /// If the member starts with standard output closed, a file of its own would get that number, and then the lines.
+    /// Writes to the placeholder fail.
+    private static func reserveStandardDescriptors() {
+        for descriptor in STDIN_FILENO...STDERR_FILENO where fcntl(descriptor, F_GETFD) < 0 {
+            _ = open("/dev/null", O_RDONLY)
+        }
+    }
+
     func run() throws {
         let flags = try file.flags(arguments)
         if flags.wantsHelp { throw CleanExit.helpRequest(self) }
@@ -36,6 +44,7 @@ struct ServeCommand: ParsableCommand {
             let lines = [VersionCommand.line, "etcd Version: \(ProductVersion.server)"]
             return print((Moonraft.invokedName == "etcd" ? lines.reversed() : lines).joined(separator: "\n"))
         }
+        Self.reserveStandardDescriptors()
         let unusable = Rejoining.takeUnusableDirectory()
         let loaded = try LoadedConfiguration(flags, names: .system(patience: Self.nameWaitSeconds))
         let settings = loaded.configuration
@@ -127,7 +136,8 @@ struct ServeCommand: ParsableCommand {
 
     /// Container platforms often mount volumes with mode 0755 or 0777. As in etcd, this is only a warning.
     private func warnOfReaders(_ dataDirectory: String, _ logger: Logger) {
-        guard let mode = PosixDisk().openPermissions(dataDirectory) else { return }
+        // With 0710, a log shipper can reach the files that a sink opens to its group, and nothing else.
+        guard let mode = PosixDisk().openPermissions(dataDirectory), mode != 0o710 else { return }
         logger.warning(
             "other users have access to the data directory, which contains keys and credentials; set its mode to 0700",
             metadata: ["data": "\(dataDirectory)", "mode": "0\(String(mode, radix: 8))"])

@@ -343,7 +343,7 @@ def test_push_runs_the_checks_of_the_members(shared):
     log = '[[plugin]]\nname = "audit-log"\n'
     for text, part in (
             (log + 'budget.time = "1h"', "plugin.budget.time"),
-            (log + 'config = { path = "" }', "set path, url or syslog"),
+            (log + 'config = { path = "" }', "set path, stdout, url or syslog"),
             (log + 'config = { path = "../audit" }', "must be relative"),
             (log + 'config = { rules = [{ level = "none", rpcs = ["ranges"] }] }', "ranges"),
             (log + 'config = { url = { env = "URL" }, chain_key = { file = "key" }, syslog = "udp:/x" }', "syslog must be"),

@@ -206,3 +206,6 @@ podAnnotations: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# Sidecars of each member, for example a log shipper. They can mount extraVolumes and the volume "data".
+extraContainers: []

@@ -224,6 +224,15 @@ test("a record that cannot be written is reported, and health recovers with the 
   t.truthy(p:health().ok)
 end)
 
+test("records go to standard output, with or without a chain", function(t)
+  for _, chain in ipairs{ true, false } do
+    local p = log_of(t, { path = "", stdout = true, chain = chain })
+    p:audit(put("/a"))
+    local record = records(p, "stdout")[1]
+    t.equal({ record.ops[1].key, record.seq, record.hash ~= nil }, { "/a", 1, chain })
+  end
+end)
+
 test("the file is where the configuration says", function(t)
   local p = log_of(t, { path = "trail.jsonl", max_bytes = "1MiB", max_age = "1h", max_files = 3, sync = "always" })
   p:audit(put("/a"))
@@ -243,7 +252,7 @@ test("records go to a webhook and to syslog, with or without a file", function(t
   t.equal(event.type, "moonraft.audit")
   t.equal(event.id, "r1/completed")
   t.equal(event.data.ops[1].key, "/a")
-  t.equal(event.data.hash, nil)
+  t.equal({ event.data.sink, event.data.seq, #event.data.hash }, { "audit-log/webhook", 1, 64 })
   t.matches(p:sink("syslog")[1], '^<110>1 .* audit%-log %- {.*"key":"/a"')
   local q = log_of(t, { url = URL, path = "", format = "json", rules = { { level = "none", prefixes = { "/quiet/" } } } })
   q:audit(put("/quiet/a"))
@@ -251,7 +260,7 @@ test("records go to a webhook and to syslog, with or without a file", function(t
   t.equal(#q:sink("audit/audit.jsonl"), 0)
   t.equal(#q:sink("webhook"), 1)
   t.equal(records(q, "webhook")[1].ops[1].key, "/a")
-  t.contains(t.load_error{ config = { path = "" } }, "set path, url or syslog")
+  t.contains(t.load_error{ config = { path = "" } }, "set path, stdout, url or syslog")
   t.contains(t.load_error{ config = { url = "ftp://127.0.0.1" } }, "url")
   t.contains(t.load_error{ config = { rules = { { level = "none", rpcs = { "get" } } } } }, 'unknown call "get"')
 end)

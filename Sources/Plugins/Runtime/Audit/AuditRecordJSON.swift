@@ -2,7 +2,8 @@ import MoonraftCryptography
 import MoonraftText
 
 /// Writes records as lines of JSON. The fields have a fixed order, and empty ones are omitted: first the outcome, then
-/// the caller, and last the operations. So the beginning of a line says the most.
+/// the caller, and last the operations. So the beginning of a line says the most. `RecordLayout` must have the
+/// same order. Fields with free names are sorted.
 ///
 /// A line never exceeds its size limit, whatever the request contains (``RecordFormat``). One writer serves many
 /// records, because creating the hash key costs more than using it.
@@ -191,7 +192,7 @@ package final class AuditRecordJSON {
         case .array(let items): if !list("[", items, add) { out.add("[]") }
         case .object(let fields):
             out.add("{")
-            for (i, field) in fields.enumerated() {
+            for (i, field) in fields.sorted(by: { $0.key < $1.key }).enumerated() {
                 if i > 0 { out.add(",") }
                 out.add(json: field.key)
                 out.add(":")

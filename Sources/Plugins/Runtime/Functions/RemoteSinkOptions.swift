@@ -129,6 +129,8 @@ struct RemoteSinkOptions {
 
     private func common(_ pair: LuaValue.Pair, _ delivery: inout DeliveryOptions) throws(HostError) {
         switch pair.key.string {
+        // All kinds of sinks have these, so `SinkFunctions` reads them.
+        case "chain", "chain_key": break
         case "timeout": delivery.timeout = try Self.seconds(pair, 0.1...300)
         case "give_up": delivery.patience = try Self.seconds(pair, 0...1e9)
         case "max_bytes": delivery.maxSpool = Int(try Self.number(pair, 1 << 20...1 << 40))

@@ -40,7 +40,10 @@ package final class SinkFunctions {
 
     /// Closes all sinks.
     func close() {
-        for opened in sinks { opened.sink?.close() }
+        for opened in sinks {
+            opened.sink?.close()
+            opened.sequence?.close()
+        }
         sinks.removeAll()
         unflushed = 0
     }
@@ -109,14 +112,13 @@ package final class SinkFunctions {
 
     private func sequence(_ options: SinkOptions) throws(SinkError) -> SinkSequence {
         let environment = context.plugin.environment
-        let file = AtomicFile(directory: environment.sinkDirectory, name: ".sequence-\(options.owner)+\(options.path)")
-        return try SinkSequence(environment.keepsState ? file : nil)
+        return try SinkSequence(options, directory: environment.keepsState ? environment.sinkDirectory : nil)
     }
 
     /// The longest line that reaches the receiver of a sink whole.
     func room(_ place: Int) -> Int {
         guard case .syslog(let form) = sinks[place].form else { return LineLimit.bytes }
-        return form.room - SinkSequence.addedBytes
+        return form.room - SinkSequence.addedBytes(sinks[place].options)
     }
 
     /// Why a sink has rejected its last line; nil if none has.
@@ -131,62 +133,21 @@ package final class SinkFunctions {
         guard context.plugin.manifest.capabilities.contains(capability) else {
             throw HostError("this sink needs the capability \"\(capability.rawValue)\" in the manifest")
         }
-        if isRemote { return try RemoteSinkOptions(context).read(value) }
-        return (try fileOptions(value), .plain)
-    }
-
-    private func fileOptions(_ value: LuaValue) throws(HostError) -> SinkOptions {
-        guard let pairs = value.pairs, let path = value["path"]?.string else {
-            throw HostError("sink.open takes a table with a path, a url or syslog")
+        var (options, form) =
+            try isRemote ? RemoteSinkOptions(context).read(value) : LocalSinkOptions(context).read(value)
+        if let chain = value["chain"] {
+            guard let isChained = chain.boolean else { throw HostError("chain must be true or false") }
+            options.isChained = isChained
         }
-        guard Self.isSinkPath(path) else {
-            throw HostError("the path \"\(path)\" must be relative, of plain names, below the sink directory")
-        }
-        var options = SinkOptions(path: path)
-        for pair in pairs {
-            let value = pair.value
-            func bad(_ expected: String) -> HostError { HostError("\(pair.key.described) must be \(expected)") }
-            switch pair.key.string {
-            case "path": break
-            case "max_bytes":
-                guard let bytes = value.integer, (1024...(1 << 40)).contains(bytes) else { throw bad("1 KiB to 1 TiB") }
-                options.maxBytes = Int(bytes)
-            case "max_age":
-                guard let age = value.number, age >= 0 else { throw bad("seconds, not negative") }
-                options.maxAge = age
-            case "max_files":
-                guard let files = value.integer, (0...10_000).contains(files) else { throw bad("0 to 10000") }
-                options.maxFiles = Int(files)
-            case "mode":
-                guard let text = value.string, let mode = UInt32(text, radix: 8), mode & ~0o666 == 0 else {
-                    throw bad("an octal string such as \"0600\", without execute bits")
-                }
-                options.mode = mode
-            case "sync":
-                guard let text = value.string, let sync = SinkOptions.Sync(rawValue: text) else {
-                    throw bad("\"always\", \"batch\", \"interval\" or \"never\"")
-                }
-                options.sync = sync
-            case "chain":
-                guard let chained = value.boolean else { throw bad("true or false") }
-                options.isChained = chained
-            case "chain_key":
-                guard let key = context.configuredSecret(value) else { throw bad("a secret of the configuration") }
-                options.chainKey = key
-            case "sign_key":
-                guard let key = context.configuredSecret(value) else { throw bad("a secret of the configuration") }
-                guard context.isPlaceholder(value) || CheckpointSigner(pem: key) != nil else {
-                    throw bad("a private key in PEM form: Ed25519, an elliptic curve or RSA, without a password")
-                }
-                options.signingKey = key
-            case "checkpoint":
-                guard let seconds = value.number, seconds >= 1 else { throw bad("at least one second") }
-                options.checkpointInterval = seconds
-            default: throw HostError("unknown option \(pair.key.described)")
-            }
+        if let secret = value["chain_key"] {
+            options.chainKey = context.configuredSecret(secret)
+            if options.chainKey == nil { throw HostError("chain_key must be a secret of the configuration") }
         }
         guard options.isChained || options.signingKey == nil else { throw HostError("sign_key needs chain = true") }
-        return options
+        if options.isChained && !form.isPlain && !context.plugin.hooks.contains(.audit) {
+            throw HostError("only files and audit records can have a chain")
+        }
+        return (options, form)
     }
 
     package static func isSinkPath(_ path: String) -> Bool {

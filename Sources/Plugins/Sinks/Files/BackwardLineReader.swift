@@ -1,7 +1,7 @@
 import Glibc
 
 /// Reads the files of a sink in blocks of whole lines, newest block first, while a node may append to them, rename and
-/// delete them.
+/// delete them. It skips compressed files, which cannot be read from their end.
 package struct BackwardLineReader {
     private let sink: String
     private let isWanted: (String) -> Bool
@@ -35,7 +35,9 @@ package struct BackwardLineReader {
                 if seen.insert(reader.identity).inserted { current = (reader, nil) }
             }
             // Only now, so a rotation in between cannot hide a file.
-            if file == sink { unread = RotatedFiles.all(of: sink).dropLast().filter(isWanted) }
+            if file == sink {
+                unread = RotatedFiles.all(of: sink).dropLast().filter { isWanted($0) && !RotatedFiles.isCompressed($0) }
+            }
         }
         guard let (reader, end) = current else { return nil }
         var (lines, start) = try reader.lines(before: end)

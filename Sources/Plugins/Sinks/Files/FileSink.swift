@@ -9,15 +9,27 @@ import MoonraftText
 /// Confined to one thread. The file is locked, so a second sink cannot open it. The oldest rotated files
 /// (``RotatedFiles``) are deleted. After a crash the last line can be incomplete. It was never acknowledged, so it is
 /// truncated when the file is opened.
+///
+/// Another program, such as logrotate, may rename or truncate the file at any time. The sink looks for that before and
+/// after each write, and writes again what the rotated file may lack.
 package final class FileSink: PluginSink {
     /// A larger batch is written early.
     private static let maxBatch = 8 << 20
+    /// How long logrotate may take from renaming the file to creating the next one.
+    private static let maxCreateMilliseconds = 500
+    /// How often a batch is written if its file is renamed each time.
+    private static let maxAttempts = 3
 
     private let options: SinkOptions
+    private let permissions: FileAccess
     private let directory: String
     private let path: String
     private var descriptor: Int32 = -1
+    private var identity: LineReader.Identity?
     private var size = 0
+    private var recent = RecentLines()
+    /// A possible loss of lines that were written long ago. The next tick reports it.
+    private var truncationLoss: SinkError?
     /// The file size when its pages were last dropped from the page cache, and the growth that triggers the next drop.
     private var dropped = 0
     private static let droppedBytes = 1 << 20
@@ -31,6 +43,8 @@ package final class FileSink: PluginSink {
     private var chain: HashChain
     /// The chain as of the last batch that reached the file.
     private var written: HashChain
+    /// Only needed when all files are gone, so the sink also works without it.
+    private var headFile: ChainHeadFile?
     private let signer: CheckpointSigner?
     /// The number of the last checkpoint, and its time.
     private var signed: (sequence: UInt64, time: Double) = (0, 0)
@@ -42,56 +56,32 @@ package final class FileSink: PluginSink {
     /// Opens the file below `directory`, which is created if it does not exist.
     package init(directory: String, options: SinkOptions) throws(SinkError) {
         self.options = options
+        permissions = try FileAccess(options)
         path = "\(directory)/\(options.path)"
         self.directory = String(path.prefix(upTo: path.lastIndex(of: "/") ?? path.startIndex))
         chain = HashChain(key: options.chainKey)
         written = chain
         signer = options.signingKey.flatMap(CheckpointSigner.init)
         if options.signingKey != nil && signer == nil { throw SinkError("the key for checkpoints is not usable") }
-        try Self.makeDirectories(directory, below: options.path)
+        try permissions.makeDirectories(directory, below: options.path)
         try openFile()
-        if options.isChained, let end = try Self.endOfChain(at: path) {
-            chain.resume(after: end.link)
-            written = chain
+        guard options.isChained else { return }
+        let name = ".chain-" + options.path.split(separator: "/").joined(separator: "+")
+        headFile = try? ChainHeadFile(AtomicFile(directory: directory, name: name))
+        if let end = try Self.endOfChain(at: path) {
+            chain.resume(after: end.link.head)
             if end.isCheckpoint { signed.sequence = end.link.sequence }
         }
+        // The last file may have been moved elsewhere.
+        if size == 0, let head = headFile?.head, head.sequence > chain.sequence { chain.resume(after: head) }
+        written = chain
+        try? headFile?.save(written.head, isSynced: false)
     }
 
     deinit { close() }
 
-    static func makeDirectories(_ root: String, below path: String) throws(SinkError) {
-        try AtomicFile.createDirectory(root)
-        var current = root
-        var parts = path.split(separator: "/").map(String.init)
-        parts.removeLast()
-        for part in [""] + parts {
-            if !part.isEmpty { current += "/" + part }
-            if mkdir(current, 0o700) != 0 && errno != EEXIST {
-                throw SinkError("\(current): \(FileReading.reason(errno))")
-            }
-            var info = stat()
-            guard lstat(current, &info) == 0 else { throw SinkError("\(current): \(FileReading.reason(errno))") }
-            // The operator may make the root a symbolic link, but not the directories below it.
-            guard info.st_mode & S_IFMT == S_IFDIR || part.isEmpty else {
-                throw SinkError("\(current): not a directory")
-            }
-        }
-    }
-
-    /// Opens a file for appending, and creates it if it is missing. The caller must close the descriptor.
-    static func openRegularFile(_ path: String, for options: SinkOptions) throws(SinkError) -> Int32 {
-        let opened = moonraft_open(path, O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW, options.mode)
-        guard opened >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
-        var info = stat()
-        guard fstat(opened, &info) == 0, info.st_mode & S_IFMT == S_IFREG else {
-            Glibc.close(opened)
-            throw SinkError("\(path): not a regular file")
-        }
-        return opened
-    }
-
     private func openFile() throws(SinkError) {
-        let opened = try Self.openRegularFile(path, for: options)
+        let opened = try FileAccess.openRegularFile(path)
         guard moonraft_flock_exclusive(opened) == 0 else {
             Glibc.close(opened)
             throw SinkError("\(path): another sink or process has it open")
@@ -100,13 +90,26 @@ package final class FileSink: PluginSink {
         var info = stat()
         guard fstat(opened, &info) == 0 else {
             defer { Glibc.close(opened) }
-            throw SinkError("\(path): \(FileReading.reason(errno))")
+            throw SinkError(errnoAt: path)
         }
         descriptor = opened
         size = Int(info.st_size)
         dropped = 0
         begun = size == 0 ? 0 : Double(info.st_mtim.tv_sec)
-        try cutTornLine()
+        identity = LineReader.Identity(info)
+        do {
+            try permissions.apply(to: opened, at: path)
+            try cutTornLine()
+        } catch {
+            closeFile()
+            throw error
+        }
+        // The name of a new file must be as durable as its lines.
+        if size == 0 && options.sync != .never { try? PosixDisk().synchronizeDirectory(directory) }
+        // A reload or a restart can fall between logrotate's copy and its truncation.
+        if options.isChained, size > 0, let end = try? LineReader(path).lines(before: size) {
+            recent.add(end.lines, now: begun)
+        }
     }
 
     private func cutTornLine() throws(SinkError) {
@@ -116,7 +119,7 @@ package final class FileSink: PluginSink {
         while end > 0 {
             let start = max(0, end - chunk.count)
             let count = pread(descriptor, &chunk, end - start, off_t(start))
-            guard count == end - start else { throw SinkError("\(path): \(FileReading.reason(errno))") }
+            guard count == end - start else { throw SinkError(errnoAt: path) }
             if let newline = chunk[..<count].lastIndex(of: 0x0A) {
                 end = start + newline + 1
                 break
@@ -124,7 +127,7 @@ package final class FileSink: PluginSink {
             end = start
         }
         guard end < size else { return }
-        guard ftruncate(descriptor, off_t(end)) == 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
+        guard ftruncate(descriptor, off_t(end)) == 0 else { throw SinkError(errnoAt: path) }
         size = end
     }
 
@@ -132,10 +135,11 @@ package final class FileSink: PluginSink {
     ///
     /// - Throws: if the last line is not part of a chain.
     static func endOfChain(at path: String) throws(SinkError) -> (link: HashChain.Link, isCheckpoint: Bool)? {
-        let directory = path.prefix(upTo: path.lastIndex(of: "/") ?? path.startIndex)
-        for candidate in [path] + RotatedFiles.names(of: path).reversed().map({ "\(directory)/\($0)" }) {
-            guard let line = try lastLine(candidate) else { continue }
+        for candidate in RotatedFiles.all(of: path).reversed() {
+            let isExternal = candidate != path && RotatedFiles.isExternal(candidate)
+            guard let line = isExternal ? lastLine(ofExternal: candidate) : try lastLine(candidate) else { continue }
             guard let link = HashChain.link(line[...]) else {
+                if isExternal { return nil }
                 throw SinkError(
                     "\(candidate): its last line has no hash chain to continue; a new chain needs a new path")
             }
@@ -174,11 +178,10 @@ package final class FileSink: PluginSink {
         latest = now
         guard batch.count > 0 else { return }
         do {
-            if descriptor < 0 { try openFile() }
-            try rotateIfDue(adding: batch.count, now: now)
-            try append()
+            try appendBatch(now: now)
             if options.sync == .always || options.sync == .batch { try sync(removingBytes: batch.count) }
             written = chain
+            try? headFile?.save(written.head, isSynced: false)
         } catch {
             // The batch was not written, so the chain continues from the last written line.
             chain = written
@@ -189,11 +192,34 @@ package final class FileSink: PluginSink {
         batch.clear(keeping: Self.keptBatch)
     }
 
-    private func append() throws(SinkError) {
+    private func appendBatch(now: Double) throws(SinkError) {
+        for _ in 0..<Self.maxAttempts {
+            try followExternalRotation()
+            if descriptor < 0 { try openFile() }
+            try rotateIfDue(adding: batch.count, now: now)
+            try append(batch.copy)
+            switch externalChange {
+            case nil: return
+            // gzip may have read the file to its end before the batch arrived.
+            case .moved: continue
+            case .truncated(let rest):
+                do {
+                    // If the batch came just after the truncation, the lost lines belong before it.
+                    return try restoreTruncatedLines(keeping: rest <= batch.count ? 0 : rest)
+                } catch {
+                    // The batch counts as not written, so it must not be restored later.
+                    closeFile()
+                    throw error
+                }
+            }
+        }
+        throw SinkError("\(path): another program keeps renaming it")
+    }
+
+    private func append(_ lines: [UInt8]) throws(SinkError) {
         var offset = 0
-        while offset < batch.count {
-            let rest = batch.bytes(from: offset)
-            let count = Glibc.write(descriptor, rest.baseAddress, rest.count)
+        while offset < lines.count {
+            let count = lines[offset...].withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
             if count < 0 && errno == EINTR { continue }
             guard count > 0 else {
                 let reason = FileReading.reason(errno)
@@ -202,17 +228,23 @@ package final class FileSink: PluginSink {
             }
             offset += count
         }
-        size += batch.count
+        size += lines.count
+        recent.add(lines, now: latest)
         isSynced = false
     }
 
     /// Removes a half-written batch, so the file has no incomplete line inside.
     private func undo() throws(SinkError) {
-        if ftruncate(descriptor, off_t(size)) != 0 {
+        if !shrink(to: size) {
             let reason = FileReading.reason(errno)
             closeFile()
             throw SinkError("\(path): a half-written batch cannot be cut: \(reason)")
         }
+    }
+
+    /// Unlike `ftruncate`, it does not fill a file with zeros that another program has truncated.
+    private func shrink(to size: Int) -> Bool {
+        lseek(descriptor, 0, SEEK_END) <= size || ftruncate(descriptor, off_t(size)) == 0
     }
 
     /// - Parameter removingBytes: how much to cut from the end of the file if that fails.
@@ -223,7 +255,7 @@ package final class FileSink: PluginSink {
             // open the file again.
             let reason = FileReading.reason(errno)
             size -= count
-            _ = ftruncate(descriptor, off_t(max(0, size)))
+            _ = shrink(to: max(0, size))
             closeFile()
             throw SinkError("\(path): fdatasync: \(reason)")
         }
@@ -251,14 +283,82 @@ package final class FileSink: PluginSink {
         guard rename(path, target) == 0 || errno == ENOENT else {
             throw SinkError("\(path): rotation: \(FileReading.reason(errno))")
         }
-        if descriptor >= 0 { Glibc.close(descriptor) }
-        descriptor = -1
+        closeFile()
         size = 0
         begun = 0
         try openFile()
-        try? PosixDisk().synchronizeDirectory(directory)
         let old = RotatedFiles.names(of: path)
         for name in old.prefix(max(0, old.count - options.maxFiles)) { unlink("\(directory)/\(name)") }
+    }
+
+    // MARK: - Rotation by other programs
+
+    private enum ExternalChange {
+        /// Renamed or deleted.
+        case moved
+        case truncated(to: Int)
+    }
+
+    private var externalChange: ExternalChange? {
+        guard descriptor >= 0 else { return nil }
+        var info = stat()
+        guard stat(path, &info) == 0, LineReader.Identity(info) == identity else { return .moved }
+        return info.st_size < size ? .truncated(to: Int(info.st_size)) : nil
+    }
+
+    private func followExternalRotation() throws(SinkError) {
+        switch externalChange {
+        case nil: return
+        case .truncated(let rest): try restoreTruncatedLines(keeping: rest)
+        case .moved:
+            awaitNextFile()
+            // The next batch opens the new file.
+            closeFile()
+            size = 0
+            begun = 0
+        }
+        try? headFile?.save(written.head, isSynced: options.sync != .never)
+    }
+
+    /// logrotate's `create` fails if the sink creates the file first. Its own file belongs to root for a moment.
+    private func awaitNextFile() {
+        for _ in 0..<Self.maxCreateMilliseconds {
+            var old = stat()
+            let isDeleted = fstat(descriptor, &old) != 0 || old.st_nlink == 0
+            if isDeleted || access(path, R_OK | W_OK) == 0 || access(directory, F_OK) != 0 { return }
+            usleep(1000)
+        }
+    }
+
+    /// Writes the lines again that are neither in the file nor in logrotate's copy of it.
+    private func restoreTruncatedLines(keeping rest: Int) throws(SinkError) {
+        let before = (size, recent)
+        do throws(SinkError) {
+            guard shrink(to: rest) else { throw SinkError(errnoAt: path) }
+            size = rest
+            dropped = 0
+            try cutTornLine()
+            if size == 0 { begun = latest }
+            if recent.isEmpty { return }
+            let missing = recent.lines(after: size > 0 ? try lastLine(path) : lastCopiedLine)
+            recent = RecentLines()
+            try append(missing.lines)
+            if !missing.isComplete {
+                truncationLoss = SinkError("\(path): another program has truncated it, and lines may be lost")
+            }
+        } catch {
+            // The file still counts as truncated, so the next batch or tick tries again.
+            if descriptor >= 0 { (size, recent) = before }
+            throw error
+        }
+        if options.sync != .never { try sync(removingBytes: 0) }
+    }
+
+    private var lastCopiedLine: [UInt8]? {
+        for copy in RotatedFiles.all(of: path).dropLast().reversed() where RotatedFiles.isExternal(copy) {
+            if let line = lastLine(ofExternal: copy) { return line }
+        }
+        return nil
     }
 
     // MARK: - Time
@@ -275,22 +375,10 @@ package final class FileSink: PluginSink {
         signed.sequence = written.sequence
     }
 
-    /// Whether the file was deleted or renamed. Further lines would be lost, or in the wrong place.
-    private var isGone: Bool {
-        var current = stat()
-        var own = stat()
-        guard descriptor >= 0, fstat(descriptor, &own) == 0 else { return false }
-        return stat(path, &current) != 0 || current.st_ino != own.st_ino || current.st_dev != own.st_dev
-    }
-
     package func tick(now: Double) throws(SinkError) {
         latest = now
-        // The next batch creates a new file.
-        if isGone {
-            closeFile()
-            size = 0
-            begun = 0
-        }
+        try followExternalRotation()
+        recent.expire(now: now)
         let isOld = options.maxAge > 0 && size > 0 && begun > 0 && now - begun >= options.maxAge
         // A clock can go back.
         if isOld || abs(now - signed.time) >= options.checkpointInterval { try sign(now: now) }
@@ -301,6 +389,7 @@ package final class FileSink: PluginSink {
             try sync(removingBytes: 0)
         }
         dropCachedPages()
+        if let loss = truncationLoss.take() { throw loss }
     }
 
     /// The lines are rarely read soon. In the page cache they would evict database pages and count towards a
@@ -312,8 +401,11 @@ package final class FileSink: PluginSink {
     }
 
     package func close() {
+        if case .truncated(let rest) = externalChange { try? restoreTruncatedLines(keeping: rest) }
         if descriptor >= 0 && latest > 0 { try? sign(now: latest) }
         closeFile()
+        if latest > 0 { try? headFile?.save(written.head, isSynced: options.sync != .never) }
+        headFile = nil
     }
 
     private func closeFile() {
@@ -321,5 +413,6 @@ package final class FileSink: PluginSink {
         if !isSynced && options.sync != .never { _ = fdatasync(descriptor) }
         Glibc.close(descriptor)
         descriptor = -1
+        recent = RecentLines()
     }
 }

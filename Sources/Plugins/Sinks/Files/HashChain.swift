@@ -2,7 +2,7 @@ import MoonraftCryptography
 import MoonraftText
 
 /// The hash chain of a sink. Each line contains its number, the hash of the previous line and its own hash, so `audit
-/// verify` finds changed, missing and reordered lines.
+/// verify` finds changed and missing lines, in whatever order it gets them.
 ///
 /// A line `{…}` becomes `{…,"seq":N,"prev":"HEX","hash":"HEX"}`. `hash` is the SHA-256, or with a key the HMAC-SHA256,
 /// of the line up to `,"hash"`, which includes `prev`. The first line has number 1 and a `prev` of 64 zeros.
@@ -19,7 +19,7 @@ package struct HashChain: Sendable {
     package init(key: [UInt8]?) { self.key = key.map { HMACKey(.sha256, $0) } }
 
     /// Adds the hash of these bytes, as hexadecimal text.
-    func addHash(of bytes: UnsafeRawBufferPointer, to out: TextBuffer) {
+    private func addHash(of bytes: UnsafeRawBufferPointer, to out: TextBuffer) {
         (key?.code(bytes) ?? HashFunction.sha256.hash(bytes)).withUnsafeBytes { out.add(hex: $0) }
     }
 
@@ -50,6 +50,8 @@ package struct HashChain: Sendable {
         let hash: [UInt8]
         /// The bytes the hash covers.
         let covered: ArraySlice<UInt8>
+
+        var head: Head { Head(sequence: sequence, hash: hash) }
     }
 
     static func link(_ line: ArraySlice<UInt8>) -> Link? {
@@ -76,9 +78,24 @@ package struct HashChain: Sendable {
         return Link(sequence: sequence, previous: Array(previous), hash: Array(hash), covered: covered)
     }
 
-    /// Continues after a line of an existing file. It does not check the line's hash; ``verify(_:key:)`` does.
-    mutating func resume(after link: Link) {
-        sequence = link.sequence
-        last = link.hash
+    /// Whether a line has the hash that belongs to its bytes.
+    func isIntact(_ link: Link) -> Bool {
+        let hash = TextBuffer(capacity: 64)
+        link.covered.withUnsafeBytes { addHash(of: $0, to: hash) }
+        return hash.bytes().elementsEqual(link.hash)
+    }
+
+    /// The number and the hash of the last line.
+    struct Head {
+        var sequence: UInt64 = 0
+        var hash = HashChain.start
+    }
+
+    var head: Head { Head(sequence: sequence, hash: last) }
+
+    /// Continues after an earlier line, whose hash it does not check.
+    mutating func resume(after head: Head) {
+        sequence = head.sequence
+        last = head.hash
     }
 }

@@ -28,3 +28,23 @@ func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
     if let newline = tail.lastIndex(of: 0x0A) { tail.removeFirst(newline + 1) }
     return tail.isEmpty ? nil : tail
 }
+
+/// A compressed file must be read from its beginning, while requests wait.
+private let maxCompressedBytes = 32 << 20
+
+/// The same for a file that logrotate has rotated, and may be compressing. Nil also if it cannot be read.
+func lastLine(ofExternal path: String) -> [UInt8]? {
+    guard RotatedFiles.isCompressed(path) else { return (try? lastLine(path)) ?? lastLine(ofExternal: path + ".gz") }
+    var info = stat()
+    guard stat(path, &info) == 0, info.st_size <= maxCompressedBytes else { return nil }
+    var last: [UInt8]?
+    do {
+        let reader = try LineReader(path)
+        while let lines = try reader.next()?.dropLast() {
+            last = Array(lines[(lines.lastIndex(of: 0x0A).map { $0 + 1 } ?? 0)...])
+        }
+    } catch {
+        return nil
+    }
+    return last
+}

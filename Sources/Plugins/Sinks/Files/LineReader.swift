@@ -1,6 +1,8 @@
+import CMoonraftZlib
 import Glibc
 
 /// Reads a file in large chunks that end at a line boundary. Another process may append to the file meanwhile.
+/// ``next()`` decompresses a file whose name ends with `.gz`.
 ///
 /// The file is not mapped into memory, because access to a truncated part would crash the process.
 package final class LineReader {
@@ -10,12 +12,19 @@ package final class LineReader {
 
     /// Identifies a file even after a rename.
     package struct Identity: Hashable {
-        fileprivate let device: UInt64
-        fileprivate let number: UInt64
+        private let device: UInt64
+        private let number: UInt64
+
+        init(_ info: stat) {
+            device = UInt64(info.st_dev)
+            number = UInt64(info.st_ino)
+        }
     }
 
     package let identity: Identity
     private let descriptor: Int32
+    /// Owns the descriptor.
+    private var gzip: gzFile?
     private var buffer: UnsafeMutableRawBufferPointer
     /// Bytes in the buffer, and how many of them the caller has consumed.
     private var filled = 0
@@ -27,19 +36,20 @@ package final class LineReader {
         buffer = .allocate(byteCount: Self.usualBytes, alignment: 16)
         var info = stat()
         let isKnown = fstat(descriptor, &info) == 0
-        identity = Identity(device: UInt64(info.st_dev), number: UInt64(info.st_ino))
+        identity = Identity(info)
         guard isKnown, info.st_mode & S_IFMT == S_IFREG else {
             throw FileReading.Failure(message: "not a regular file")
         }
+        if RotatedFiles.isCompressed(path) { gzip = gzdopen(descriptor, "r") }
     }
 
     deinit {
-        close(descriptor)
+        if let gzip { gzclose(gzip) } else { close(descriptor) }
         buffer.deallocate()
     }
 
     /// The bytes after the last line end, once ``next()`` has returned nil.
-    package var unfinished: Int { filled - taken }
+    package var unfinished: [UInt8] { Array(buffer[taken..<filled]) }
 
     /// The next lines, with the newline of the last one. Valid until the next call. Nil at the end of the file.
     package func next() throws(FileReading.Failure) -> UnsafeRawBufferPointer? {
@@ -50,9 +60,7 @@ package final class LineReader {
         while true {
             if filled == buffer.count { try grow() }
             guard let start = buffer.baseAddress else { return nil }
-            let count = read(descriptor, start + filled, buffer.count - filled)
-            if count < 0 && errno == EINTR { continue }
-            guard count >= 0 else { throw FileReading.Failure(message: FileReading.reason(errno)) }
+            let count = try read(buffer.count - filled, into: start + filled)
             if count == 0 { return nil }
             let old = filled
             filled += count
@@ -62,6 +70,21 @@ package final class LineReader {
                 taken = end
                 return UnsafeRawBufferPointer(start: start, count: taken)
             }
+        }
+    }
+
+    private func read(_ room: Int, into target: UnsafeMutableRawPointer) throws(FileReading.Failure) -> Int {
+        if let gzip {
+            let count = gzread(gzip, target, UInt32(room))
+            var status = Z_OK
+            gzerror(gzip, &status)
+            guard count >= 0, status == Z_OK else { throw FileReading.Failure(message: "the gzip data is damaged") }
+            return Int(count)
+        }
+        while true {
+            let count = Glibc.read(descriptor, target, room)
+            if count >= 0 { return count }
+            guard errno == EINTR else { throw FileReading.Failure(message: FileReading.reason(errno)) }
         }
     }
 

@@ -3,9 +3,9 @@ import Glibc
 import MoonraftText
 
 /// The older files of a sink. They are next to the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
-/// of their rotation.
+/// of their rotation. External ones have logrotate's names, `NAME.1` or `NAME-20260131`, perhaps followed by `.gz`.
 package enum RotatedFiles {
-    /// Names of the rotated files of `path`, oldest first.
+    /// Names of the files that the sink at `path` has rotated itself, oldest first.
     package static func names(of path: String) -> [String] {
         let (directory, base) = split(path)
         let prefix = base + "."
@@ -14,11 +14,46 @@ package enum RotatedFiles {
 
     /// The file with its rotated files, oldest first.
     package static func all(of path: String) -> [String] {
-        let directory = split(path).directory
-        return names(of: path).map { directory.isEmpty ? $0 : "\(directory)/\($0)" } + [path]
+        let (directory, base) = split(path)
+        let neighbors = Set(names(in: directory))
+        let external = neighbors.filter { name in
+            // gzip has not finished while its input exists.
+            externalBase(of: name) == base && !(isCompressed(name) && neighbors.contains(String(name.dropLast(3))))
+        }
+        return oldestFirst((names(of: path) + external).map { directory.isEmpty ? $0 : "\(directory)/\($0)" }) + [path]
     }
 
-    /// When a file was rotated, as `YYYYMMDDTHHMMSS`; nil for a current file.
+    /// Sorts rotated files of one sink.
+    package static func oldestFirst(_ paths: [String]) -> [String] {
+        guard paths.contains(where: isExternal) else { return paths.sorted() }
+        let keys = paths.map { path in
+            var info = stat()
+            // gzip may have finished since the directory was read.
+            if stat(path, &info) != 0 { _ = stat(path + ".gz", &info) }
+            // logrotate gives the oldest file the highest number.
+            let number = withoutCompression(path).split(separator: ".").last.flatMap { UInt16($0) } ?? 0
+            return (info.st_mtim.tv_sec, info.st_mtim.tv_nsec, -Int(number), path)
+        }
+        return keys.sorted { $0 < $1 }.map(\.3)
+    }
+
+    package static func isRotated(_ path: String) -> Bool { current(of: path) != path }
+    static func isExternal(_ path: String) -> Bool { externalBase(of: path) != nil }
+    static func isCompressed(_ path: String) -> Bool { path.hasSuffix(".gz") }
+
+    private static func withoutCompression(_ path: String) -> Substring { path.dropLast(isCompressed(path) ? 3 : 0) }
+
+    /// The path without what logrotate has appended; nil if it has no such ending.
+    private static func externalBase(of path: String) -> String? {
+        let plain = withoutCompression(path)
+        guard let last = plain.lastIndex(where: { !$0.isNumber && $0 != "-" }), plain[last] != "/" else { return nil }
+        let ending = plain[last...].dropFirst()
+        if plain[last] == ".", UInt16(ending) != nil { return String(plain[..<last]) }
+        let date = ending.drop { $0 != "-" }
+        return date.count(where: \.isNumber) >= "YYYYMMDD".count ? String(plain[..<date.startIndex]) : nil
+    }
+
+    /// When a file was rotated, as `YYYYMMDDTHHMMSS`; nil for a current or external file.
     package static func stamp(of path: String) -> String? {
         let parts = split(path).name.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count > 2, isStamp(parts[parts.count - 2]) else { return nil }
@@ -27,7 +62,7 @@ package enum RotatedFiles {
 
     /// The path of the sink to which a file belongs.
     package static func current(of path: String) -> String {
-        if stamp(of: path) == nil { return path }
+        if stamp(of: path) == nil { return externalBase(of: path) ?? path }
         return path.split(separator: ".", omittingEmptySubsequences: false).dropLast(2).joined(separator: ".")
     }
 

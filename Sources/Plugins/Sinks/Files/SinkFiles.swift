@@ -37,9 +37,9 @@ package struct SinkFiles {
 
     private mutating func start() throws(FileReading.Failure) {
         isStarted = true
-        let isCurrent = RotatedFiles.stamp(of: last) == nil
+        let isCurrent = !RotatedFiles.isRotated(last)
         // A node can rename the current file at any time. Once it is open, nothing in it can be missed.
-        if Self.exists(last) || RotatedFiles.names(of: last).isEmpty { newest = try LineReader(last) }
+        if Self.exists(last) || RotatedFiles.all(of: last) == [last] { newest = try LineReader(last) }
         if isCurrent { older = RotatedFiles.all(of: last).dropLast() }
     }
 

@@ -47,6 +47,7 @@ package final class OutboundSinks: Sendable {
     package func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
         switch options.target {
         case .file: return try FileSink(directory: directory, options: options)
+        case .standardOutput: return StandardOutputSink()
         case .webhook(let target): return try open(route(to: target, options))
         case .syslog(let target): return try open(route(to: target, options))
         }
@@ -87,7 +88,7 @@ package final class OutboundSinks: Sendable {
     /// Reads the certificates for a receiver as ``open(_:)`` does, but sends nothing.
     package func checkReceiver(_ options: SinkOptions) throws(SinkError) {
         switch options.target {
-        case .file: break
+        case .file, .standardOutput: break
         case .webhook(let target): _ = try Dialer.credentials(target.delivery)
         case .syslog(let target): if case .tcp = target.transport { _ = try Dialer.credentials(target.delivery) }
         }
