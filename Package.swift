@@ -61,7 +61,7 @@ let package = Package(
         .systemLibrary(name: "CMoonraftLZ4", path: "Sources/System/CLZ4"),
         .target(
             name: "CMoonraftLua", path: "Sources/System/CLua",
-            exclude: ["schema"],
+            exclude: ["formats", "schema"],
             linkerSettings: [.linkedLibrary("lua5.4"), .linkedLibrary("pcre2-8"), .linkedLibrary("yaml")]),
         .systemLibrary(
             name: "CMoonraftNGHTTP2",

@@ -4,6 +4,7 @@
 #   install-deps.sh             what building and running needs
 #   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus, etcd 3.4 in
 #                               .build-etcd, rsyslog in .build-rsyslog, and proxies in .build-nginx and .build-haproxy
+#   install-deps.sh --clickhouse  ClickHouse and the libraries that it lacks, in .build-clickhouse, for the long tests
 #   install-deps.sh --package   what scripts/package.sh needs besides
 #   install-deps.sh --image     what scripts/image.sh needs besides
 #   install-deps.sh PACKAGE...  these packages
@@ -24,6 +25,7 @@ case "${1:-}" in
     "") wanted=("${build[@]}") ;;
     --package) wanted=("${packing[@]}") ;;
     --image) wanted=("${image[@]}") ;;
+    --clickhouse) wanted=(clickhouse-server) ;;
     --test) wanted=("${test[@]}") ;;
     *) wanted=("$@") ;;
 esac
@@ -50,6 +52,11 @@ unpack() {
     (cd "$directory" && apt-get download -qq "$1" "${@:4}" &&
         printf '%s\n' *.deb | xargs -I{} dpkg -x {} . && rm ./*.deb)
 }
+if [ "${1:-}" = --clickhouse ]; then
+    mapfile -t libraries < <(apt-get install --simulate --no-install-recommends clickhouse-server | awk '/^Inst/ { print $2 }')
+    unpack clickhouse-server clickhouse-server .build-clickhouse "${libraries[@]}"
+    exit
+fi
 if [ "${1:-}" = --test ]; then
     command -v prometheus >/dev/null || unpack prometheus prometheus .build-prometheus ||
         echo "there is no Prometheus, so the tests of alerts cannot run" >&2

@@ -3,6 +3,12 @@
 -- `init` declares the destinations. The node then encodes and sends the changes itself, so no Lua runs for a change.
 local M = { on_event = hook.changes }
 
+local function format(conf)
+  -- Lines wait as CloudEvents, so the node can send those without Lua.
+  if conf.format == "cloudevents" and not next(conf.format_options) then return conf.format end
+  return require("moonraft.formats").configured(conf)
+end
+
 function M.init(conf)
   if not conf.url and not conf.syslog then return false, "set url, syslog or both" end
   local common = { timeout = conf.timeout, give_up = conf.give_up, ca = conf.ca, certificate = conf.certificate, key = conf.key }
@@ -11,7 +17,7 @@ function M.init(conf)
     sink.open(options):changes{ values = conf.values }
   end
   if conf.url then
-    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch, gzip = conf.gzip }
+    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = format(conf), batch = conf.batch, gzip = conf.gzip }
   end
   if conf.syslog then open{ syslog = conf.syslog, max_message = conf.max_message, framing = conf.framing } end
 end

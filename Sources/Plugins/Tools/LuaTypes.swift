@@ -171,10 +171,13 @@ package enum LuaTypes {
         ---@alias moonraft.sink_options moonraft.file_options|moonraft.stdout_options|moonraft.webhook_options|moonraft.syslog_options
         ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, group: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
         ---@alias moonraft.stdout_options {stdout: true, chain: boolean?, chain_key: moonraft.secret?}
-        ---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: "cloudevents"|"json"?, source: string?, batch: integer?, gzip: boolean?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?, chain: boolean?, chain_key: moonraft.secret?}
+        ---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: moonraft.format|"cloudevents"|"json"?, source: string?, batch: integer?, gzip: boolean?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?, chain: boolean?, chain_key: moonraft.secret?}
         ---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, max_message: integer?, framing: string?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?, chain: boolean?, chain_key: moonraft.secret?}
         ---@alias moonraft.line_options {id: string?, type: string?, source: string?, subject: string?, time: number?, severity: string?}
         ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
+        ---@alias moonraft.format_record {id: string, time: string, microseconds: integer, json: string, event: string}
+        ---@alias moonraft.response {status: integer, body: string}
+        ---@alias moonraft.verdict "accepted"|"retry"|"rejected"
         ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
         ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
         ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
@@ -182,6 +185,10 @@ package enum LuaTypes {
         ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, author: string?, fields: table?}
 
         ---@class moonraft.keys
+
+        ---@class moonraft.format
+        ---@field encode fun(records: moonraft.format_record[]): string, table<string, string|moonraft.secret>?
+        ---@field judge? fun(response: moonraft.response, records: moonraft.format_record[]): moonraft.verdict|moonraft.verdict[]|nil, string|table<integer, string>|nil
 
         ---@class moonraft.test
         ---@field plugin fun(options: table?): moonraft.plugin_under_test
@@ -212,6 +219,8 @@ package enum LuaTypes {
         ---@field shutdown fun(self: self): table
         ---@field metric fun(self: self, name: string, ...: string): number?, number?
         ---@field sink fun(self: self, path: string): string[]
+        ---@field encode fun(self: self, name: string): string, table<string, string>
+        ---@field judge fun(self: self, name: string, response: moonraft.response): moonraft.verdict[]?, table<integer, string>?
         ---@field fail_sink fun(self: self, path: string, text: string?)
         ---@field logs fun(self: self): {level: string, message: string, fields: table<string, string>}[]
         ---@field write fun(self: self, req: table, id: table?): table
@@ -224,7 +233,7 @@ package enum LuaTypes {
         ---@field advance fun(self: self, seconds: number, options?: {missed: boolean}): table[]
 
         ---The binding that runs.
-        ---@type {id: string, name: string, version: string, vm: "request"|"worker"|"events"}
+        ---@type {id: string, name: string, version: string, member: string, vm: "request"|"worker"|"events"}
         plugin = {}
 
         ---The metrics that the manifest declares. Needs the capability `metrics`.

@@ -195,6 +195,29 @@ int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase) {
     return vm_protected_call(vm, script_names, NULL, 0);
 }
 
+static int call_format(lua_State *L) {
+    moonraft_vm *vm = vm_of(L);
+    vm_request *r = lua_touserdata(L, 1);
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_functions);
+    lua_rawgeti(L, -1, r->index);
+    lua_call(L, marshal_decode(L, r->bytes, r->count), 2);
+    // Not a Lua table, because either result can be nil. The end of the data ends the array.
+    const uint8_t array = MOONRAFT_ARRAY;
+    vm->encoded.count = 0;
+    if (!buffer_append(&vm->encoded, &array, 1)) return luaL_error(L, "out of memory");
+    marshal_encode(L, &vm->encoded, -2);
+    marshal_encode(L, &vm->encoded, -1);
+    vm->outcome.verdict = 2;
+    return 0;
+}
+
+int32_t moonraft_vm_call_format(
+    moonraft_vm *vm, int32_t function, const uint8_t *data, size_t data_count, moonraft_budget budget) {
+    vm_request r = {.bytes = data, .count = data_count, .index = function};
+    vm_begin(vm, MOONRAFT_PHASE_FORMAT, budget);
+    return vm_protected_call(vm, call_format, &r, 0);
+}
+
 static size_t copy_string(lua_State *L, int index, char *target, size_t limit) {
     size_t count;
     const char *text = lua_tolstring(L, index, &count);

@@ -29,13 +29,14 @@ enum {
     MAX_ARGUMENTS = 12,
     // Rejected allocations allowed in one call. Each makes Lua collect garbage, which may walk the whole heap.
     MAX_REJECTIONS = 12,
-    // Limits of values passed between Swift and Lua.
+    // Deepest nesting of values passed between Swift and Lua.
     MAX_DEPTH = 32,
-    MAX_ENCODED = 1 << 20,
-    // Longest result of string.rep, table.concat and similar functions.
+    // Longest result of string.rep, table.concat and similar functions, and largest value passed to Swift.
     MAX_STRING = 1 << 20,
     // The same in on_event, which must fit the largest value of a key, written as base64 in JSON.
     MAX_EVENT_STRING = 4 << 20,
+    // The same in a format, which must fit the longest line of a sink, escaped as a JSON string.
+    MAX_FORMAT_STRING = 16 << 20,
     // Longest subject of a pattern.
     MAX_SUBJECT = 256 << 10,
     MAX_RESULTS = 8000,
@@ -130,13 +131,18 @@ typedef struct {
 } handle;
 
 // Keys in Lua's registry: the addresses of these variables. Each is defined by the file that uses its value.
-extern const char key_env, key_loaded, key_handles, key_array, key_ops, key_log, key_tests;
+extern const char key_env, key_loaded, key_handles, key_array, key_ops, key_log, key_tests, key_functions;
 
 static inline moonraft_vm *vm_of(lua_State *L) { return *(moonraft_vm **)lua_getextraspace(L); }
 
+// The limit of table.concat, json.decode and values passed to Swift in the running hook.
+static inline size_t vm_longest_value(const moonraft_vm *vm) {
+    return vm->phase == MOONRAFT_PHASE_FORMAT ? MAX_FORMAT_STRING : MAX_STRING;
+}
+
 // The longest text that base64, hex, hash and json.encode accept or produce in the running hook.
 static inline size_t vm_longest_text(const moonraft_vm *vm) {
-    return vm->phase == MOONRAFT_PHASE_ON_EVENT ? MAX_EVENT_STRING : MAX_STRING;
+    return vm->phase == MOONRAFT_PHASE_ON_EVENT ? MAX_EVENT_STRING : vm_longest_value(vm);
 }
 
 // budget.c
@@ -320,6 +326,16 @@ int text_prefix_of(lua_State *L);
 int base_open(lua_State *L);
 int string_open(lua_State *L);
 int table_open(lua_State *L);
+
+// bundled.c
+typedef struct {
+    const char *module;
+    const char *chunk;
+    const uint8_t *bytes;
+    size_t count;
+} source;
+// The module of this name that is part of the program, or NULL.
+const source *bundled_find(const char *module);
 
 // scripts.c
 // Keeps the procedures and timers of the entry table at `index`.

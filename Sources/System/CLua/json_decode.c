@@ -256,9 +256,10 @@ static int read_value(decoder *d, int depth) {
 int json_decode(lua_State *L) {
     size_t count;
     const char *text = luaL_checklstring(L, 1, &count);
-    if (count > MAX_STRING) {
+    size_t most = vm_longest_value(vm_of(L));
+    if (count > most) {
         luaL_pushfail(L);
-        lua_pushliteral(L, "the JSON text is larger than 1 MiB");
+        lua_pushfstring(L, "the JSON text is larger than %d MiB", (int)(most >> 20));
         return 2;
     }
     vm_charge(L, count / 32);

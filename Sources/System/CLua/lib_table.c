@@ -77,6 +77,7 @@ static int table_concat(lua_State *L) {
     const char *gap = luaL_optlstring(L, 2, "", &gap_count);
     lua_Integer first = luaL_optinteger(L, 3, 1);
     lua_Integer last = luaL_optinteger(L, 4, size);
+    size_t most = vm_longest_value(vm);
     vm->scratch.count = 0;
     for (lua_Integer i = first; i <= last; i++) {
         int type = lua_rawgeti(L, 1, i);
@@ -84,7 +85,8 @@ static int table_concat(lua_State *L) {
             return luaL_error(L, "invalid value (at index %I) in table for 'concat'", (LUAI_UACINT)i);
         size_t count;
         const char *text = lua_tolstring(L, -1, &count);
-        if (vm->scratch.count + count + gap_count > MAX_STRING) return luaL_error(L, "the result is larger than 1 MiB");
+        if (vm->scratch.count + count + gap_count > most)
+            return luaL_error(L, "the result is larger than %d MiB", (int)(most >> 20));
         vm_charge(L, 1 + count / 16);
         if (!buffer_append(&vm->scratch, text, count)) return luaL_error(L, "out of memory");
         if (i < last && !buffer_append(&vm->scratch, gap, gap_count)) return luaL_error(L, "out of memory");

@@ -6,12 +6,32 @@
 
 #include <string.h>
 
+const char key_functions = 0;
+
 static void put(lua_State *L, buffer *out, const void *bytes, size_t count) {
-    if (out->count + count > MAX_ENCODED) luaL_error(L, "the value is larger than 1 MiB");
+    size_t most = vm_longest_value(vm_of(L));
+    if (out->count + count > most) luaL_error(L, "the value is larger than %d MiB", (int)(most >> 20));
     if (!buffer_append(out, bytes, count)) luaL_error(L, "out of memory");
 }
 
 static void put_tag(lua_State *L, buffer *out, uint8_t tag) { put(L, out, &tag, 1); }
+
+static void put_handle(lua_State *L, buffer *out, uint8_t kind, int32_t number) {
+    put_tag(L, out, MOONRAFT_HANDLE);
+    put(L, out, &kind, 1);
+    put(L, out, &number, sizeof number);
+}
+
+// Keeps a function for the life of the VM, and returns its number. Only `init` opens sinks, which take functions.
+static int32_t keep_function(lua_State *L, int index) {
+    if (vm_of(L)->phase != MOONRAFT_PHASE_INIT) luaL_error(L, "a function cannot be passed to the host");
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_functions);
+    int32_t number = (int32_t)lua_rawlen(L, -1) + 1;
+    lua_pushvalue(L, index);
+    lua_rawseti(L, -2, number);
+    lua_pop(L, 1);
+    return number;
+}
 
 static void encode(lua_State *L, buffer *out, int index, int depth);
 
@@ -57,7 +77,6 @@ static void encode(lua_State *L, buffer *out, int index, int depth) {
     case LUA_TSTRING: {
         size_t count;
         const char *text = lua_tolstring(L, index, &count);
-        if (count > MAX_ENCODED) luaL_error(L, "the value is larger than 1 MiB");
         uint32_t length = (uint32_t)count;
         put_tag(L, out, MOONRAFT_STRING);
         put(L, out, &length, sizeof length);
@@ -71,12 +90,10 @@ static void encode(lua_State *L, buffer *out, int index, int depth) {
     case LUA_TLIGHTUSERDATA: put_tag(L, out, MOONRAFT_NULL); return;
     case LUA_TUSERDATA: {
         handle *h = lua_touserdata(L, index);
-        uint8_t kind = (uint8_t)h->kind;
-        put_tag(L, out, MOONRAFT_HANDLE);
-        put(L, out, &kind, 1);
-        put(L, out, &h->number, 4);
+        put_handle(L, out, (uint8_t)h->kind, h->number);
         return;
     }
+    case LUA_TFUNCTION: put_handle(L, out, MOONRAFT_HANDLE_FUNCTION, keep_function(L, index)); return;
     default: luaL_error(L, "a %s cannot be passed to the host", luaL_typename(L, index));
     }
 }

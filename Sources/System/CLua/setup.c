@@ -206,6 +206,8 @@ int vm_set_up(lua_State *L) {
     lua_newtable(L);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_tests);
     lua_newtable(L);
+    lua_rawsetp(L, LUA_REGISTRYINDEX, &key_functions);
+    lua_newtable(L);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_ops);
     lua_pushnil(L);
     lua_setfield(L, LUA_REGISTRYINDEX, LUA_LOADED_TABLE);

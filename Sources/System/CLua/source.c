@@ -6,13 +6,6 @@
 
 const char key_env = 0, key_loaded = 0;
 
-typedef struct {
-    char *module;
-    char *chunk;
-    uint8_t *bytes;
-    size_t count;
-} source;
-
 struct moonraft_sources {
     source *items;
     int count;
@@ -29,18 +22,19 @@ void moonraft_sources_add(
     source *s = &items[sources->count++];
     s->module = strdup(module);
     s->chunk = strdup(chunk);
-    s->bytes = malloc(count ? count : 1);
+    uint8_t *copy = malloc(count ? count : 1);
+    s->bytes = copy;
     s->count = count;
     if (!s->module || !s->chunk || !s->bytes) abort();
-    if (count) memcpy(s->bytes, bytes, count);
+    if (count) memcpy(copy, bytes, count);
 }
 
 void moonraft_sources_destroy(moonraft_sources *sources) {
     if (!sources) return;
     for (int i = 0; i < sources->count; i++) {
-        free(sources->items[i].module);
-        free(sources->items[i].chunk);
-        free(sources->items[i].bytes);
+        free((void *)sources->items[i].module);
+        free((void *)sources->items[i].chunk);
+        free((void *)sources->items[i].bytes);
     }
     free(sources->items);
     free(sources);
@@ -55,7 +49,7 @@ void vm_load_text(lua_State *L, const char *chunk, const uint8_t *bytes, size_t 
     lua_setupvalue(L, -2, 1);
 }
 
-// require("package.module"). Only names in the VM's own list of sources exist, so no file path is ever built.
+// require("package.module"). Only bundled modules and the VM's own sources exist, so no file path is ever built.
 int vm_require(lua_State *L) {
     moonraft_vm *vm = vm_of(L);
     const char *name = luaL_checkstring(L, 1);
@@ -68,7 +62,7 @@ int vm_require(lua_State *L) {
     if (lua_islightuserdata(L, -1)) return luaL_error(L, "module '%s' requires itself", name);
     if (!lua_isnil(L, -1)) return 1;
     lua_pop(L, 1);
-    const source *found = NULL;
+    const source *found = bundled_find(name);
     for (int i = 0; vm->sources && i < vm->sources->count; i++)
         if (strcmp(vm->sources->items[i].module, name) == 0) found = &vm->sources->items[i];
     if (!found) return luaL_error(L, "module '%s' is not part of this plugin", name);

@@ -14,6 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from harness import ROOT, eventually, free_port, run
 
+PACKAGES = ["minio-server==2025.01.20.14.49.07", "seaweedfs==4.18", "rclone==1.73.3"]
 KEY, SECRET = "moonraft", "only-for-tests"
 
 
@@ -34,7 +35,7 @@ def rclone(port):
 
 class S3Server:
     def __init__(self, command, directory):
-        programs = run([ROOT / "scripts/s3-servers.sh"], timeout=600).stdout.strip()
+        programs = run([ROOT / "scripts/conda-programs.sh", "s3-servers", *PACKAGES], timeout=600).stdout.strip()
         self.port = free_port()
         url = "http://127.0.0.1:%d" % self.port
         self.variables = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "no_proxy": "127.0.0.1"}

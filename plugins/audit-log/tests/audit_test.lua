@@ -259,7 +259,7 @@ test("records go to a webhook and to syslog, with or without a file", function(t
   q:audit(put("/a"))
   t.equal(#q:sink("audit/audit.jsonl"), 0)
   t.equal(#q:sink("webhook"), 1)
-  t.equal(records(q, "webhook")[1].ops[1].key, "/a")
+  t.equal(json.decode((q:encode("webhook")))[1].ops[1].key, "/a")
   t.contains(t.load_error{ config = { path = "" } }, "set path, stdout, url or syslog")
   t.contains(t.load_error{ config = { url = "ftp://127.0.0.1" } }, "url")
   t.contains(t.load_error{ config = { rules = { { level = "none", rpcs = { "get" } } } } }, 'unknown call "get"')

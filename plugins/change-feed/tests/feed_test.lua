@@ -73,7 +73,7 @@ end)
 test("the data can be sent without an envelope", function(t)
   local p = feed(t, { url = URL, format = "json" })
   p:on_event{ put("/config/a", "1", 7) }
-  t.equal(events(p)[1].key, "/config/a")
+  t.equal(json.decode((p:encode("webhook")))[1].key, "/config/a")
 end)
 
 test("syslog gets the same data after its header", function(t)

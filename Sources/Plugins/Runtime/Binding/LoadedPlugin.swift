@@ -286,6 +286,14 @@ package final class LoadedPlugin: @unchecked Sendable {
         }
     }
 
+    /// No request waits for a format, so it has the budget of `init`, and more for each byte of its arguments.
+    func formatBudget(bytes: Int) -> moonraft_budget {
+        var budget = budget(.initialize)
+        budget.instructions &+= environment.limits.instructionsPerByte &* UInt64(bytes)
+        budget.nanoseconds &+= environment.limits.nanosecondsPerByte &* UInt64(bytes)
+        return budget
+    }
+
     /// The calls for which a hook runs.
     package func rpcs(_ hook: PluginHook) -> RPCSet {
         switch hook {

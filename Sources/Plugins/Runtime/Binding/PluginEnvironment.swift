@@ -73,6 +73,9 @@ package struct PluginEnvironment: Sendable {
         return plain.isEmpty ? "" : String(plain) + "/"
     }
 
+    /// The name of the member, as its request ids have it.
+    var memberName: String { idPrefix.isEmpty ? defaultMemberName : String(idPrefix.dropLast()) }
+
     private static let maxNameLength = 64
 }
 

@@ -52,6 +52,7 @@ package final class EventHooks {
             }
             let vm = PluginVM(plugin, role: .events, scope: scope)
             vm.functions.sinks.isStarted = false
+            vm.functions.sinks.makeFormat = { LuaFormat(plugin, sink: $0) }
             do {
                 try vm.build()
             } catch {

@@ -35,7 +35,7 @@ struct RemoteSinkOptions {
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "url", "syslog", "name": break
-            case "format": target.isCloudEvents = try Self.place(pair, in: ["json", "cloudevents"]) == 1
+            case "format": target.isCloudEvents = try Self.waitsAsCloudEvents(format: pair.value)
             case "source": source = try Self.string(pair)
             case "batch": target.batch = Int(try Self.number(pair, 1...1000))
             case "headers": target.headers = try headers(pair.value)
@@ -56,7 +56,16 @@ struct RemoteSinkOptions {
         return (options, target.isCloudEvents ? .cloudEvent(source: source) : .json)
     }
 
-    private func headers(_ value: LuaValue) throws(HostError) -> [WebhookTarget.Header] {
+    private static func waitsAsCloudEvents(format: LuaValue) throws(HostError) -> Bool {
+        if format.string == "json" { return false }
+        guard format.string == "cloudevents" || format.pairs != nil else {
+            throw HostError(#"format must be "json", "cloudevents", or a table with the function encode"#)
+        }
+        return true
+    }
+
+    /// - Parameter isOfFormat: whether a format has returned them. Only it knows the type of the body.
+    func headers(_ value: LuaValue, isOfFormat: Bool = false) throws(HostError) -> [WebhookTarget.Header] {
         guard let pairs = value.pairs, pairs.count <= 32 else { throw HostError("headers must be a table of up to 32") }
         var headers: [WebhookTarget.Header] = []
         for pair in pairs {
@@ -64,7 +73,8 @@ struct RemoteSinkOptions {
             let isName = !name.isEmpty && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && $0 != UInt8(ascii: ":") }
             let isOwn = ["host", "content-length", "content-type", "transfer-encoding", "connection"]
                 .contains(name.lowercased())
-            guard isName, !isOwn else { throw HostError("the header \(name) cannot be set") }
+            let isFormatsType = isOfFormat && name.lowercased() == "content-type"
+            guard isName, !isOwn || isFormatsType else { throw HostError("the header \(name) cannot be set") }
             let text = try text(pair.value, "the header \(name)")
             guard text.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
                 throw HostError("the header \(name) has a control character")

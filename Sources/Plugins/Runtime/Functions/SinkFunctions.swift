@@ -11,6 +11,7 @@ package final class SinkFunctions {
     private struct Opened {
         let options: SinkOptions
         let form: SinkFormat
+        let formatFunctions: FormatFunctions?
         /// Nil if the VM may not open it, or could not.
         var sink: (any PluginSink)?
         /// Why it could not be opened. Each tick tries again.
@@ -36,6 +37,9 @@ package final class SinkFunctions {
     /// False if `sink.open` only notes its options, and ``start()`` opens the sinks.
     var isStarted = true
 
+    /// Creates the format of the sink with this name. A format has a VM, so the owner of this VM provides it.
+    var makeFormat: ((String) -> any WebhookFormat)?
+
     package init(_ context: VMContext) { self.context = context }
 
     /// Closes all sinks.
@@ -55,7 +59,7 @@ package final class SinkFunctions {
         guard !sinks.contains(where: { $0.options.path == options.path }) else {
             throw HostError("the sink \(options.path) is already open")
         }
-        var opened = Opened(options: options, form: form)
+        var opened = Opened(options: options, form: form, formatFunctions: try FormatFunctions(call.any(0)["format"]))
         if isStarted && context.role == .events && !context.isCheck { try open(&opened) }
         sinks.append(opened)
         call.push(.handle(kind: MOONRAFT_HANDLE_SINK.int32, number: Int32(sinks.count)))
@@ -100,7 +104,7 @@ package final class SinkFunctions {
             if opened.sequence == nil && !opened.form.isPlain && context.plugin.hooks.contains(.audit) {
                 opened.sequence = try sequence(opened.options)
             }
-            opened.sink = try context.plugin.environment.openSink(opened.options)
+            opened.sink = try context.plugin.environment.openSink(optionsWithFormat(opened))
         } catch {
             throw HostError("cannot open the sink \(opened.options.path): \(error.message)")
         }
@@ -109,6 +113,17 @@ package final class SinkFunctions {
             context.plugin.shared.follow(delivery)
         }
     }
+
+    private func optionsWithFormat(_ opened: Opened) -> SinkOptions {
+        var options = opened.options
+        guard opened.formatFunctions != nil, case .webhook(var target) = options.target else { return options }
+        guard let makeFormat else { preconditionFailure("the VM that opens \(options.path) cannot run formats") }
+        target.format = WebhookTarget.CustomFormat(makeFormat(options.path))
+        options.target = .webhook(target)
+        return options
+    }
+
+    func format(of sink: String) -> FormatFunctions? { sinks.first { $0.options.path == sink }?.formatFunctions }
 
     private func sequence(_ options: SinkOptions) throws(SinkError) -> SinkSequence {
         let environment = context.plugin.environment

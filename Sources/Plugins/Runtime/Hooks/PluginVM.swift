@@ -39,6 +39,7 @@ final class PluginVM {
     var mayRunAgain: Bool
 
     private let scope: HookScope
+    private let memory: Int
     private var handle: OpaquePointer?
     private var retryAt = 0.0
     private var buildFailure: Failure?
@@ -52,9 +53,10 @@ final class PluginVM {
     private(set) var rejectionCode: [UInt8] = []
 
     /// - Parameter isCheck: whether the VM only serves the check of a set.
-    init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool = false) {
+    init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool = false, minimumMemory: Int = 0) {
         self.plugin = plugin
         self.scope = scope
+        memory = max(plugin.memory, minimumMemory)
         mayRunAgain = plugin.readsStore
         functions = HostFunctions(VMContext(plugin, role: role, scope: scope, isCheck: isCheck))
         if !scope.isDryRun { plugin.shared.attach(counters) }
@@ -90,7 +92,7 @@ final class PluginVM {
         let table = HostFunctionTable.make(for: plugin.manifest.capabilities)
         defer { table.deallocate() }
         var options = moonraft_vm_options()
-        options.memory_bytes = plugin.memory
+        options.memory_bytes = memory
         options.seed = plugin.environment.seed
         options.hook_period = plugin.environment.hookPeriod
         options.functions = UnsafePointer(table.baseAddress)
@@ -146,7 +148,7 @@ final class PluginVM {
         let about = LuaEncoder.encode(
             .table([
                 ("id", .text(plugin.id)), ("name", .text(plugin.manifest.name)), ("version", .text(plugin.version)),
-                ("vm", .text(functions.context.role.rawValue)),
+                ("vm", .text(functions.context.role.rawValue)), ("member", .text(plugin.environment.memberName)),
             ]))
         try setGlobal(vm, "plugin", about)
         if plugin.manifest.capabilities.contains(.metrics) {
@@ -255,12 +257,7 @@ final class PluginVM {
         }
         let failure = failure(status)
         counters.called(hook, nanoseconds: outcome.nanoseconds, slow: slow, failure: failure.kind)
-        switch failure.kind {
-        case .instructions, .time, .memory:
-            drop()
-            plugin.shared.rebuilt()
-        case .lua, .result: break
-        }
+        dropIfStopped(by: failure)
         let name = scope.script.map { [("name", $0.name)] } ?? []
         plugin.logBounded(
             .error, "hook failed",
@@ -268,6 +265,31 @@ final class PluginVM {
                 ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message)),
             ] + (failure.traceback.count > 1 ? [("traceback", failure.traceback.joined(separator: " < "))] : []))
         throw failure
+    }
+
+    /// Runs a function of a format with encoded arguments, and returns its first two results. The VM must be built.
+    func callFormat(_ function: Int32, _ arguments: [UInt8]) throws(Failure) -> (LuaValue, LuaValue) {
+        guard let handle else { throw Failure(kind: .lua, message: "no VM") }
+        let budget = plugin.formatBudget(bytes: arguments.count)
+        let status = moonraft_vm_call_format(handle, function, arguments, arguments.count, budget)
+        reportMemory()
+        guard status == MOONRAFT_OK.int32 else {
+            let failure = failure(status)
+            dropIfStopped(by: failure)
+            throw failure
+        }
+        let outcome = moonraft_vm_outcome(handle).pointee
+        let results = LuaDecoder.decode(UnsafeRawBufferPointer(start: outcome.data, count: outcome.data_count))
+        return (results[position: 1] ?? .null, results[position: 2] ?? .null)
+    }
+
+    private func dropIfStopped(by failure: Failure) {
+        switch failure.kind {
+        case .instructions, .time, .memory:
+            drop()
+            plugin.shared.rebuilt()
+        case .lua, .result: break
+        }
     }
 
     /// Whether ``lookUpCache(_:)`` has ever succeeded.

@@ -319,6 +319,7 @@ struct LuaVocabulary {
     }
 
     func required(_ module: String) -> String? {
+        let modules = modules + LuaSources.bundled
         if modules.contains(module) || libraryNames.contains(String(module.prefix { $0 != "." })) { return nil }
         return "the package has no module \"\(module)\"" + suggestion(module, modules) { "\"\($0)\"" }
     }

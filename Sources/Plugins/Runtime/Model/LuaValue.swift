@@ -36,6 +36,12 @@ package indirect enum LuaValue: Sendable, Equatable {
         return pairs.first { if case .string(let key) = $0.key { key.elementsEqual(name.utf8) } else { false } }?.value
     }
 
+    /// The entry of a table at a position from 1. A table with holes arrives as a map.
+    subscript(position position: Int) -> LuaValue? {
+        if let items { return items.indices.contains(position - 1) ? items[position - 1] : nil }
+        return pairs?.first { $0.key.integer == Int64(position) }?.value
+    }
+
     package var bytes: [UInt8]? {
         if case .string(let bytes) = self { return bytes }
         return nil
@@ -135,10 +141,7 @@ struct LuaEncoder {
         case .number(let value):
             tag(MOONRAFT_NUMBER.int32)
             raw(value)
-        case .string(let value):
-            tag(MOONRAFT_STRING.int32)
-            raw(UInt32(truncatingIfNeeded: value.count))
-            bytes.append(contentsOf: value)
+        case .string(let value): value.withUnsafeBytes { add(string: $0) }
         case .array(let items):
             tag(MOONRAFT_ARRAY.int32)
             for item in items { add(item) }
@@ -155,6 +158,36 @@ struct LuaEncoder {
             bytes.append(UInt8(truncatingIfNeeded: kind))
             raw(number)
         }
+    }
+
+    // MARK: - Tables without a `LuaValue`, which allocates for each string
+
+    mutating func addArray(_ addItems: (inout LuaEncoder) -> Void) {
+        tag(MOONRAFT_ARRAY.int32)
+        addItems(&self)
+        tag(MOONRAFT_END.int32)
+    }
+
+    mutating func addMap(_ addFields: (inout LuaEncoder) -> Void) {
+        tag(MOONRAFT_MAP.int32)
+        addFields(&self)
+        tag(MOONRAFT_END.int32)
+    }
+
+    mutating func add(_ field: StaticString, _ value: UnsafeRawBufferPointer) {
+        field.withUTF8Buffer { add(string: UnsafeRawBufferPointer($0)) }
+        add(string: value)
+    }
+
+    mutating func add(_ field: StaticString, _ value: Int64) {
+        field.withUTF8Buffer { add(string: UnsafeRawBufferPointer($0)) }
+        add(.integer(value))
+    }
+
+    private mutating func add(string: UnsafeRawBufferPointer) {
+        tag(MOONRAFT_STRING.int32)
+        raw(UInt32(truncatingIfNeeded: string.count))
+        bytes.append(contentsOf: string)
     }
 
     private mutating func tag(_ tag: Int32) { bytes.append(UInt8(truncatingIfNeeded: tag)) }

@@ -6,6 +6,13 @@ import CMoonraftLua
 package final class LuaSources: @unchecked Sendable {
     package let pointer: OpaquePointer
 
+    /// The modules that are part of the program.
+    static var bundled: [String] {
+        var names: [String] = []
+        while let name = moonraft_bundled_module(names.count.int32) { names.append(String(cString: name)) }
+        return names
+    }
+
     package init(_ package: PluginPackage, _ libraries: [PluginLibrary]) {
         guard let pointer = moonraft_sources_create() else { preconditionFailure("out of memory for plugin sources") }
         self.pointer = pointer

@@ -44,6 +44,7 @@ final class PluginUnderTest {
 
     final class Sinks: Sendable {
         private let lines = Mutex([String: MemorySink.Lines]())
+        let targets = Mutex([String: SinkTarget]())
         func at(_ path: String) -> MemorySink.Lines {
             lines.withLock { lines in
                 if let known = lines[path] { return known }
@@ -73,7 +74,8 @@ final class PluginUnderTest {
             output.add($0)
         }
         environment.openSink = { options throws(SinkError) in
-            try MemorySink(options: options, target: sinks.at(options.path))
+            sinks.targets.withLock { $0[options.path] = options.target }
+            return try MemorySink(options: options, target: sinks.at(options.path))
         }
         if let prefixes = options["secret_prefixes"] {
             guard let items = prefixes.items, items.allSatisfy({ $0.string != nil }) else {

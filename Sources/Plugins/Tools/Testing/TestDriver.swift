@@ -186,6 +186,8 @@ final class TestDriver {
             for i in 3..<max(3, a.count) { labels.append(try a.label(i, "label")) }
             return try plugin(a).metric(try a.string(2, "name"), labels)
         case "sink": return [.array(try plugin(a).sinks.at(try a.string(2, "path")).lines.map { .text($0) })]
+        case "encode": return try plugin(a).encode(sink: try a.string(2, "name"))
+        case "judge": return try plugin(a).judge(sink: try a.string(2, "name"), a.any(3))
         case "fail_sink":
             try plugin(a).sinks.at(try a.string(2, "path")).failure = a.isNil(3) ? nil : try a.string(3, "text")
             return []

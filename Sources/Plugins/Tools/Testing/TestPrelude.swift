@@ -13,7 +13,7 @@ enum TestPrelude {
 
         for _, name in ipairs{ "authn", "authz", "admit_mutate", "admit_validate", "audit", "on_event", "metrics_collect",
             "health", "shutdown", "metric", "sink", "fail_sink", "logs", "kv_get", "kv_put", "kv_delete", "advance",
-            "write", "timer" } do
+            "write", "timer", "encode", "judge" } do
           P[name] = function(self, ...) return checked(call(name, self.h, ...)) end
         end
 

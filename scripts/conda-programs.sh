@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Prints a directory with the programs of MinIO, SeaweedFS and rclone, for the long tests. They come from conda-forge, so the first
-# call needs micromamba.
+# Prints a directory with programs from conda-forge, for the long tests. The first call needs micromamba.
+#
+#   conda-programs.sh NAME PACKAGE==VERSION...   installs them in .build-NAME
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-packages=(minio-server==2025.01.20.14.49.07 seaweedfs==4.18 rclone==1.73.3)
-prefix="$PWD/.build-s3-servers"
+prefix="$PWD/.build-$1"
+packages=("${@:2}")
 # Several workers of the tests may call this at once.
 exec 9>"$prefix.lock"
 flock 9

@@ -1,0 +1,12 @@
+-- Fluentd's in_http. The path of the URL is the tag. Fluentd wants a number in `time` and removes that field, so the
+-- record is one level down.
+local formats = require("moonraft.formats")
+
+local function entry(record)
+  local seconds = string.format("%.6f", record.microseconds / 1e6)
+  return '{"time":' .. seconds .. ',"record_id":"' .. record.id .. '","data":' .. record.json .. "}"
+end
+
+local function encode(records) return "[" .. formats.join(records, ",", entry) .. "]" end
+
+return function() return { encode = encode } end

@@ -1,0 +1,101 @@
+-- The requests of each bundled format, and what it makes of responses.
+local TIME = "2023-11-14T22:13:20.250000Z"
+
+-- A feed that has three changes to send.
+local function feed(t, format, options)
+  local p = t.plugin{ now = time.parse(TIME), config = { url = "http://127.0.0.1/", format = format, format_options = options } }
+  for i = 1, 3 do p:on_event{ { type = "put", id = i .. ".0", revision = i, key = "/" .. i, value = 'a"\n' } } end
+  return p
+end
+
+local function lines(p)
+  local result = {}
+  for line in p:encode("webhook"):gmatch("[^\n]+") do result[#result + 1] = assert(json.decode(line)) end
+  return result
+end
+
+local function judge(p, status, body) return p:judge("webhook", { status = status, body = json.encode(body) }) end
+
+test("cloudevents and json send an array, or a single record without one", function(t)
+  local records = { { json = "1", event = "2" } }
+  local plain, events = require("moonraft.formats.json"), require("moonraft.formats.cloudevents")
+  t.equal(plain().encode(records), "[1]")
+  t.equal(require("moonraft.formats").configured{ format = "json", batch = 1 }.encode(records), "1")
+  t.equal({ events().encode(records) }, { "[2]", { ["Content-Type"] = "application/cloudevents-batch+json" } })
+  t.equal({ events{ single = true }.encode(records) }, { "2", { ["Content-Type"] = "application/cloudevents+json" } })
+end)
+
+test("jsonl adds the id and the time to each change", function(t)
+  local sent = lines(feed(t, "jsonl"))
+  t.equal({ #sent, sent[3].key, sent[3].value, sent[3].timestamp, #sent[3].record_id }, { 3, "/3", 'a"\n', TIME, 32 })
+end)
+
+test("jsonl tells a row that ClickHouse cannot read from a failure of the server", function(t)
+  local p = feed(t, "jsonl")
+  t.equal(judge(p, 500, "Cannot parse input: (at row 1)")[1], "rejected")
+  t.equal(judge(p, 500, "Too many parts"), nil)
+end)
+
+test("a document is an object, whatever its line", function(t)
+  for _, line in ipairs{ "{}", "[1]", '"text"', '{ "a": 1 }' } do
+    local document = require("moonraft.formats").document({ id = "i", time = TIME, json = line }, "at")
+    t.equal(json.decode(document), { record_id = "i", at = TIME, data = json.decode(line) })
+  end
+end)
+
+test("elasticsearch creates each document under its id", function(t)
+  local p = feed(t, "elasticsearch")
+  local sent = lines(p)
+  t.equal({ #sent, sent[1], sent[2]["@timestamp"] }, { 6, { create = { _id = sent[2].record_id } }, TIME })
+  t.matches(p:encode("webhook"), "\n$")
+end)
+
+test("elasticsearch reads the result of each document", function(t)
+  local p = feed(t, "elasticsearch")
+  local function item(status) return { create = { status = status, error = { reason = "because" } } } end
+  local verdicts, reasons = judge(p, 200, { errors = true, items = { item(409), item(400), item(429) } })
+  t.equal(verdicts, { "accepted", "rejected", "retry" })
+  t.contains(reasons[2], "because")
+  t.equal(judge(p, 200, { errors = false })[3], "accepted")
+  t.equal(judge(p, 200, { errors = true })[3], "retry")
+  t.equal(judge(p, 200, "a login page")[3], "retry")
+  t.equal(judge(p, 413, "too large"), nil)
+end)
+
+test("loki gets a stream for each member, and nanoseconds as text", function(t)
+  local p = feed(t, "loki", { site = "fra" })
+  local stream = lines(p)[1].streams[1]
+  t.equal(stream.stream, { service_name = "moonraft", plugin = "change-feed", member = "default", site = "fra" })
+  t.equal({ stream.values[3][1], json.decode(stream.values[3][2]).key }, { "1700000000250000000", "/3" })
+  t.equal(judge(p, 204, ""), nil)
+  t.equal(judge(p, 260, "blocked")[1], "retry")
+end)
+
+test("splunk has the events only if it says so", function(t)
+  local p = feed(t, "splunk", { index = "changes" })
+  local event = lines(p)[3]
+  t.equal({ event.index, event.time, event.event.key, #event.fields.record_id }, { "changes", 1700000000.25, "/3", 32 })
+  t.equal(judge(p, 200, { code = 0 }), nil)
+  t.equal(judge(p, 200, "a login page")[1], "retry")
+  t.equal(judge(p, 400, { code = 6, ["invalid-event-number"] = 1 }), nil)
+end)
+
+test("otlp does not take a partial success for a success", function(t)
+  local p = feed(t, "otlp", { site = "fra" })
+  local logs = lines(p)[1].resourceLogs[1]
+  t.equal(logs.resource.attributes[3], { key = "site", value = { stringValue = "fra" } })
+  t.equal(json.decode(logs.scopeLogs[1].logRecords[3].body.stringValue).key, "/3")
+  t.equal(judge(p, 200, { partialSuccess = { errorMessage = "only a warning" } }), nil)
+  t.equal(judge(p, 200, { partialSuccess = { rejectedLogRecords = "1" } }), { "rejected", "rejected", "rejected" })
+end)
+
+test("fluentd gets the time as a number", function(t)
+  local entry = lines(feed(t, "fluentd"))[1][3]
+  t.equal({ entry.time, entry.data.key }, { 1700000000.25, "/3" })
+end)
+
+test("options that a format does not have are a mistake", function(t)
+  for _, format in ipairs{ "cloudevents", "elasticsearch", "splunk" } do
+    t.raises(function() feed(t, format, { idnex = "a" }) end, "the format " .. format .. " has no")
+  end
+end)
