@@ -182,7 +182,7 @@ import Testing
         // Revoking a lease deletes keys, but is a call of its own in the records.
         // Procedures, timers, jobs and expiries delete keys too.
         #expect(own.rpcs(.authz) == RPCSet([.range, .deleteRange, .leaseRevoke, .call]))
-        #expect(own.rpcs(.audit) == RPCSet([.range, .deleteRange, .call, .timer, .job, .leaseExpire]))
+        #expect(own.rpcs(.audit) == RPCSet([.range, .deleteRange, .call, .timer, .job, .leaseRevoke, .leaseExpire]))
     }
 
     @Test func aBindingMayAskForTheLargestBudget() {
