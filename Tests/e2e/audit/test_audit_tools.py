@@ -162,3 +162,20 @@ def test_records_of_all_sinks_are_verified_after_a_log_store(tmp_path, binary):
     assert verify(export).stdout.count("4 records hold, 1 to 4") == 3
     export.write_text("\n".join(line for line in lines if '"seq": 3' not in line))
     assert verify(export).stderr.count("record 3 is missing") == 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["json", "jsonl", "elasticsearch", "loki", "splunk", "otlp", "fluentd"])
+def test_records_are_verified_in_the_body_of_each_format(tmp_path, binary, name):
+    export = tmp_path / "export"
+    with Webhook() as hook:
+        hook.answer = lambda request: 503
+        member = audited(tmp_path, 'url = "%s"\nformat = "%s"' % (hook.url, name)).start()
+        with member.client() as client:
+            client.put(b"/original")
+        body = eventually(lambda: hook.requests)[0].body
+        member.kill()
+    export.write_bytes(body)
+    assert "records hold, 1 to" in verify(export).stdout
+    export.write_bytes(body.replace(b"original", b"forged"))
+    assert "record 1 was changed" in verify(export).stderr
