@@ -175,7 +175,9 @@ import Testing
         sinks.drain(.removal) { _ in false }
         #expect(
             log.messages.suffix(2) == ["undelivered records stay in the outbox", "dead letters stay on this member"])
-        #expect(log.entries.withLock { $0 }.flatMap(\.fields).contains { $0 == ("records", "2") })
+        let fields = log.entries.withLock { $0 }.flatMap(\.fields)
+        #expect(fields.contains { $0 == ("records", "2") })
+        #expect(fields.contains { $0.value.hasSuffix("moonctl sink replay audit/out --from audit/out-copy") })
     }
 
     @Test func aDrainHasLimits() {

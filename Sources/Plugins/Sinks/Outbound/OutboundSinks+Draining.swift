@@ -26,9 +26,6 @@ package enum SinkDrain: Sendable {
 
 extension OutboundSinks {
     private static let drainStep = Duration.milliseconds(5)
-    private static let handOverAdvice =
-        "copy it to the same place on another member under the name NEW, "
-        + "and run: moonctl sink replay PLUGIN/SINK --from PLUGIN/NEW"
 
     /// Sends what waits on disk, stops all sinks, and logs what is left. Call it after the plugins have closed them.
     ///
@@ -63,6 +60,12 @@ extension OutboundSinks {
         } while pause(Self.drainStep)
     }
 
+    private static func handOverAdvice(_ id: SinkID, _ path: (SinkID) -> String) -> String {
+        let copy = SinkID(plugin: id.plugin, name: "\(id.name)-copy")
+        return
+            "copy it to DATA/sinks/\(path(copy)) on another member, and run: moonctl sink replay \(id) --from \(copy)"
+    }
+
     private func reportRemains(after drain: SinkDrain) {
         for id in findOrphans() {
             let records = spools(of: id).reduce(0) { $0 + ((try? SpoolBacklog.contents(of: $1).lines) ?? 0) }
@@ -71,14 +74,14 @@ extension OutboundSinks {
                 id, drain == .removal ? .error : .warning, "undelivered records stay in the outbox",
                 [
                     ("records", "\(records)"), ("path", "\(directory)/\(id.outboxPath)"),
-                    ("advice", condition + Self.handOverAdvice),
+                    ("advice", condition + Self.handOverAdvice(id, \.outboxPath)),
                 ])
         }
         guard drain == .removal else { return }
         for id in Set(SinkID.withDeadLetters(in: directory)).sorted() {
             log(
                 id, .warning, "dead letters stay on this member",
-                [("path", "\(directory)/\(id.deadLetterPath)"), ("advice", Self.handOverAdvice)])
+                [("path", "\(directory)/\(id.deadLetterPath)"), ("advice", Self.handOverAdvice(id, \.deadLetterPath))])
         }
     }
 }
