@@ -27,6 +27,11 @@ struct AuditVerifyCommand: ParsableCommand {
         completion: .file())
     var publicKeys: [String] = []
 
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Accept only files as a member wrote them. The default if all are below a directory named sinks.")
+    var strict: Bool?
+
     @Argument(help: "Audit files, or exports of a log store. Rotated files are checked too.", completion: .file())
     var files: [String]
 
@@ -46,7 +51,9 @@ struct AuditVerifyCommand: ParsableCommand {
             throw ConfigurationError(message: "no audit file in \(files.joined(separator: ", "))")
         }
         for sinks in [named] + found.map({ [$0] }) where !sinks.isEmpty {
-            print(try PluginReports.verifyChains(sinks, key: key, signers: signers), terminator: "")
+            let isStrict = strict ?? sinks.joined().allSatisfy { $0.split(separator: "/").dropLast().contains("sinks") }
+            let report = try PluginReports.verifyChains(sinks, key: key, signers: signers, isStrict: isStrict)
+            print(report, terminator: "")
         }
     }
 

@@ -4,12 +4,14 @@ Method: members with the bundled plugin `audit-log`; clients, `moonctl` and sign
 the files, from a webhook, and from Debian's rsyslog.
 """
 
+import itertools
 import json
 import os
 import shutil
 import subprocess
 import tempfile
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -87,6 +89,37 @@ def test_the_audit_of_a_prefix_tells_who_revoked_its_keys_and_nothing_about_othe
         assert [record["ops"] for record in wait_for(member, "lease_revoke", 2, stage)] == [
             [{"kind": "delete_range", "key": "/prod/leader"}],
             [{"kind": "delete_range", "key": "/prod/0000", "range_end": "/prod/1000\0"}]]
+    assert "lease_revoke" in query(member, "--prefix", "/prod/leader")
+    member.stop()
+
+
+def test_a_required_audit_does_not_make_the_revocation_of_a_busy_lease_try_again(tmp_path, binary):
+    member = audited(tmp_path, more='[plugin.match]\nprefixes = ["/prod/"]\n[plugin.failure]\naudit = "closed"\n').start()
+    with member.client() as client, ThreadPoolExecutor(4) as pool:
+        lease, numbers = client.grant(600).ID, itertools.count()
+
+        def put_until_revoked():
+            for number in numbers:
+                client.put(b"/prod/%d" % number, lease=lease)
+
+        for _ in range(4):
+            pool.submit(put_until_revoked)
+        eventually(lambda: client.prefix(b"/prod/").count > 8)
+        client.revoke(lease)
+    assert [record["code"] for record in wait_for(member, "lease_revoke")] == [0]
+    member.stop()
+
+
+def test_a_rule_for_deletes_records_a_revoked_key_behind_more_keys_than_a_record_holds(tmp_path, binary):
+    member = audited(tmp_path, 'max_record = "4KiB"\nlevel = "none"\nkey_hash = ["/prod/0"]\n'
+                               'rules = [{ level = "keys", prefixes = ["/prod/"], rpcs = ["delete_range"] }]').start()
+    keys = [b"/prod/0-hashed", *(b"/prod/a%040d" % number for number in range(100)), b"/prod/leader", b"/unaudited"]
+    with member.client() as client:
+        lease = client.grant(600).ID
+        client.txn((), [put_op(key, lease=lease) for key in keys])
+        client.revoke(lease)
+    shown, hashed = wait_for(member, "lease_revoke")[0]["ops"]
+    assert (shown["key"], shown["range_end"]) == (keys[1].decode(), "/prod/leader\0") and "key" not in hashed
     assert "lease_revoke" in query(member, "--prefix", "/prod/leader")
     member.stop()
 

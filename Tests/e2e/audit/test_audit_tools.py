@@ -4,6 +4,7 @@ Method: a member with required records; Debian's logrotate under load, and pipes
 """
 
 import gzip
+import hashlib
 import itertools
 import json
 import os
@@ -96,6 +97,26 @@ def test_logrotate_loses_no_record_and_keeps_the_chain(tmp_path, binary, directi
     for paths in [files] if "olddir" in directives else [[path], [path.parent]]:
         done = verify(*paths)
         assert "records hold, 1 to %d\n" % max(record["seq"] for record in records) in done.stdout, done
+
+
+def test_a_record_cannot_be_disguised_or_removed_at_a_change_of_the_member_id(tmp_path, binary):
+    lines, last = [], "0" * 64
+    for number, member in enumerate("aab", 1):
+        covered = '{"id":"r","stage":"decided","member":"%s","seq":%d,"prev":"%s"' % (member, number, last)
+        last = hashlib.sha256(covered.encode()).hexdigest()
+        lines.append('%s,"hash":"%s"}' % (covered, last))
+    first, second, third = lines
+    path = tmp_path / "sinks/audit.jsonl"
+    path.parent.mkdir()
+
+    def holds(middle, *flags):
+        path.write_text("\n".join([first, *middle, third, ""]))
+        return verify(*flags, path).returncode == 0
+
+    assert holds([second]) and holds([second, second]) and not holds([])
+    for disguised in "#" + second, '{"log":%s}' % second, '{"User":"bob",' + second[1:]:
+        assert not holds([disguised]) and holds([disguised], "--no-strict")
+    assert not holds(['{"id":"r","stage":"decided","user":"bob","true":%s}' % second], "--no-strict")
 
 
 def start_with_output(member, output, shell=""):

@@ -20,7 +20,10 @@ package struct AuditLevels: Sendable {
 
         fileprivate func matches(_ record: AuditRecord) -> Bool {
             // A rule that keeps the values of writes out of the files must do the same for their dry runs.
-            let kinds = record.request.kinds.union(record.request.triedKinds)
+            var kinds = record.request.kinds.union(record.request.triedKinds)
+            if record.request.rpc == .leaseRevoke && !record.request.ops.isEmpty {
+                kinds = kinds.union(RPCSet(.deleteRange))
+            }
             guard !rpcs.isDisjoint(with: kinds), isDenied != record.isAllowed else { return false }
             let identity = record.identity
             guard users != nil || roles != nil else { return true }

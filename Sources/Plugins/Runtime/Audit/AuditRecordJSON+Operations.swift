@@ -47,6 +47,27 @@ extension AuditRecordJSON {
         return true
     }
 
+    /// Adds the operations of a revocation that has no room for all its keys. Those that may be shown become one range, so
+    /// a search for any of them still finds the record.
+    func add(revoked ops: [PluginOp], _ choice: AuditLevels.Choice, before end: Int) -> Bool {
+        var keys: [[UInt8]] = []
+        var others: [PluginOp] = []
+        var levels: [AuditJSONOptions.Level] = []
+        for (i, op) in ops.enumerated() {
+            let level = choice.each.isEmpty ? choice.level : choice.each[i]
+            if op.author == nil && op.rangeEnd.isEmpty && level >= .keys && !isHidden(op.key) {
+                keys.append(op.key)
+            } else {
+                others.append(op)
+                levels.append(level)
+            }
+        }
+        guard keys.count > 1 else { return add(ops, choice, before: end) }
+        keys.sort { $0.lexicographicallyPrecedes($1) }
+        let range = PluginOp(kind: .deleteRange, key: keys[0], rangeEnd: keys[keys.count - 1] + [0])
+        return add([range] + others, AuditLevels.Choice(level: choice.level, each: [.keys] + levels), before: end)
+    }
+
     /// - Returns: false if its value cannot fit.
     private func add(_ op: PluginOp, _ level: AuditJSONOptions.Level, before end: Int) -> Bool {
         out.add("{\"kind\":")

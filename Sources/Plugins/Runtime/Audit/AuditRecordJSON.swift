@@ -77,7 +77,12 @@ package final class AuditRecordJSON {
         list(",\"plugins\":[", record.decisions, add)
         if record.stage == .completed { addTimes(record) }
         if form != .minimal { out.add(extra) }
-        if choice.level != .metadata, !add(record.request.ops, choice, before: end) { return false }
+        if choice.level != .metadata {
+            let fits =
+                record.request.rpc == .leaseRevoke && form >= .short
+                ? add(revoked: record.request.ops, choice, before: end) : add(record.request.ops, choice, before: end)
+            guard fits else { return false }
+        }
         if isTruncated { out.add(",\"truncated\":true") }
         out.add("}")
         return out.count <= end

@@ -187,11 +187,15 @@ package final class HookChain {
         let reader = (chain(.admitMutate) + chain(.admitValidate) + chain(.authz)).first {
             $0.plugin.mode == .enforce && $0.rpcs.contains(request.rpc)
         }
-        // A key that joins the lease meanwhile must not end without its required record.
-        let auditor = set.auditorsOfLeaseKeys.first { $0.needsRecord && !$0.prefixes.isEmpty && !request.isForced }
-        guard let plugin = reader?.plugin ?? auditor, let store = scope.storeView else { return }
+        let auditors = request.isForced ? [] : set.requiredAuditors(unconcernedBy: keys.attached)
+        guard let plugin = reader?.plugin ?? auditors.first, let store = scope.storeView else { return }
         scope.reads = ReadSet(revision: store.revision)
-        scope.reads?.add(lease: request.lease, keys, by: plugin.id)
+        let prefixes = auditors.flatMap(\.prefixes)
+        if reader == nil && prefixes.count <= ReadSet.maxLeasePrefixes {
+            scope.reads?.add(lease: request.lease, hasNoKeyBelow: prefixes, by: plugin.id)
+        } else {
+            scope.reads?.add(lease: request.lease, keys, by: plugin.id)
+        }
     }
 
     /// The plugins that follow the ends of keys, and have rejected the request, have failed, or were skipped.

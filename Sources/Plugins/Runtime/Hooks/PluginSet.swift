@@ -284,6 +284,18 @@ package final class PluginSet: Sendable {
         }
     }
 
+    /// The required audit plugins whose prefixes have none of the keys of a lease. A key that joins the lease during its
+    /// revocation must not end without their record.
+    func requiredAuditors(unconcernedBy attached: LeaseKeys.List) -> [LoadedPlugin] {
+        let auditors = auditorsOfLeaseKeys.filter { $0.needsRecord && !$0.prefixes.isEmpty }
+        if auditors.isEmpty { return [] }
+        var revocation = PluginRequest(rpc: .leaseRevoke)
+        revocation.showRevokedKeys(attached.keys, count: attached.count)
+        return auditors.filter { auditor in
+            !revocation.ops.contains { op in auditor.prefixes.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) } }
+        }
+    }
+
     /// Whether every write needs a record (`plugins.audit-rule`).
     package var recordsEveryWrite: Bool { if case .any = environment.auditRule { true } else { false } }
 

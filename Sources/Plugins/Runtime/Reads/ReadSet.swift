@@ -25,6 +25,17 @@ package final class ReadSet {
         if keys.attached.isComplete { endingKeys = keys.attached.keys }
     }
 
+    /// Apply goes through all keys of the lease for each prefix.
+    static let maxLeasePrefixes = 16
+
+    /// Adds a read with which puts of the lease's other keys do not conflict.
+    func add(lease: Int64, hasNoKeyBelow prefixes: [[UInt8]], by plugin: String) {
+        for prefix in prefixes {
+            let read = TrackedRead(prefix, KeyRange.prefixEnd(prefix), .leased(lease, keys: 0, since: revision))
+            _ = add(read, by: plugin)
+        }
+    }
+
     private func isEnding(_ key: [UInt8]) -> Bool {
         var rest = endingKeys[...]
         while !rest.isEmpty {

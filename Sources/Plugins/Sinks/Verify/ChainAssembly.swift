@@ -69,17 +69,20 @@ struct ChainAssembly {
     }
 
     /// The first record of each run that should have continued another, with the reason why it does not.
-    var breaks: [(entry: Entry, message: String)] {
+    ///
+    /// - Parameter sinks: the sink of each file, if that is known. It is one more origin, which outlives a member's id.
+    func breaks(sinks: [String]?) -> [(entry: Entry, message: String)] {
         var found: [(entry: Entry, message: String)] = []
         var ends: [String: UInt64] = [:]
         for run in runs {
             let first = run.first.sequence
+            let origins = run.origins + [run.first, run.last].compactMap { sinks?[Int($0.file)] }
             if run.origins.isEmpty && runs.count > 1 {
                 found.append((run.first, "the records next to checkpoint \(first) are missing"))
-            } else if let origin = run.origins.first(where: { ends[$0] != nil }), let end = ends[origin] {
+            } else if let origin = origins.first(where: { ends[$0] != nil }), let end = ends[origin] {
                 found.append((run.first, Self.message(first, after: end) + (origin.isEmpty ? "" : " (\(origin))")))
             }
-            for origin in run.origins { ends[origin] = max(ends[origin] ?? 0, run.last.sequence) }
+            for origin in origins { ends[origin] = max(ends[origin] ?? 0, run.last.sequence) }
         }
         return found
     }

@@ -47,6 +47,7 @@ package struct ChainVerifier {
 
     private let finder: RecordFinder
     private let signers: [CheckpointKey]
+    private let isStrict: Bool
     private var report = Report()
     private var entries: [ChainAssembly.Entry] = []
     /// Lets all entries of an origin share one string.
@@ -60,11 +61,12 @@ package struct ChainVerifier {
     ///   - sinks: for each sink or export its files, oldest first. The current file implies its rotated files.
     ///   - key: the secret key of the chains, if they have one.
     ///   - signers: the keys of the checkpoints. Without any, signatures are not checked.
+    ///   - isStrict: whether each line must be a record as a member wrote it, and the files of a sink must be one chain.
     /// - Throws: the first record that was changed, or else all gaps.
     package static func verify(
-        _ sinks: [[String]], key: [UInt8]?, signers: [CheckpointKey] = []
+        _ sinks: [[String]], key: [UInt8]?, signers: [CheckpointKey] = [], isStrict: Bool = false
     ) throws(Defect) -> Report {
-        var verifier = ChainVerifier(finder: RecordFinder(chain: HashChain(key: key)), signers: signers)
+        var verifier = ChainVerifier(finder: RecordFinder(chain: HashChain(key: key)), signers: signers, isStrict: isStrict)
         for paths in sinks {
             var files = SinkFiles(paths)
             do throws(FileReading.Failure) {
@@ -86,7 +88,7 @@ package struct ChainVerifier {
             while let text = lines.line(from: start) {
                 line += 1
                 start += text.count + 1
-                try add(finder.records(in: Array(text)))
+                try add(Array(text))
             }
         }
         let rest = reader.unfinished
@@ -96,7 +98,7 @@ package struct ChainVerifier {
             if [rest[...], rest.drop { $0 != UInt8(ascii: "{") }].contains(where: {
                 $0.withUnsafeBytes(JSONValue.isValid)
             }) {
-                try add(finder.records(in: rest))
+                try add(rest)
             } else if isLast || !RotatedFiles.isExternal(path) {
                 // Only logrotate's copy can end in a line that was being written. The next file has that line again.
                 throw FileReading.Failure(message: "the last line is not finished")
@@ -108,7 +110,12 @@ package struct ChainVerifier {
         }
     }
 
-    private mutating func add(_ records: [RecordFinder.Record]) throws(FileReading.Failure) {
+    private mutating func add(_ text: [UInt8]) throws(FileReading.Failure) {
+        let records = try finder.records(in: text)
+        // A search would skip a wrapped record, and a reader would believe an added field.
+        if isStrict && records.first?.line != text {
+            throw FileReading.Failure(message: "the line is not a record as a member wrote it; an export needs --no-strict")
+        }
         if records.isEmpty { report.otherLines += 1 }
         for record in records {
             let link = record.link
@@ -160,7 +167,8 @@ package struct ChainVerifier {
     private mutating func finish() throws(Defect) -> Report {
         entries.sort { $0.sequence < $1.sequence }
         let assembly = ChainAssembly(entries)
-        let defects = assembly.breaks.map {
+        let sinks = isStrict ? files.map(RotatedFiles.current) : nil
+        let defects = assembly.breaks(sinks: sinks).map {
             Defect(file: files[Int($0.entry.file)], line: Int($0.entry.line), message: $0.message)
         }
         if var first = defects.first {

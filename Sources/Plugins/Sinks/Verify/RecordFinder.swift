@@ -51,10 +51,9 @@ struct RecordFinder {
             if chainFields == 3, let record = restored(fields) { return [record] }
             // Before the search inside: otherwise a forged record could carry the true one in a field.
             if chainFields == 3, let number = value["seq"]?.integer { throw Self.changed("\(number)") }
+            if value["id"] != nil && value["stage"] != nil { throw Self.unchained }
             let found = try records(in: .array(fields.map(\.value)), quoting: quoting)
-            if found.isEmpty && (chainFields > 1 || value["id"] != nil && value["stage"] != nil) {
-                throw Self.unchained
-            }
+            if found.isEmpty && chainFields > 1 { throw Self.unchained }
             return found
         default: return []
         }
