@@ -14,7 +14,7 @@ from contextlib import contextmanager
 import pytest
 
 from certificates import Authority
-from harness import ROOT, Server, eventually, free_port
+from harness import ROOT, Server, eventually, free_port, moonctl_binary
 from monitoring import scrape
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
@@ -82,6 +82,18 @@ def test_a_late_refusal_in_tls_1_3_delivers_nothing(tmp_path, binary):
         context.load_verify_locations(authority.path("ca.crt"))
         with context.wrap_socket(server.accept()[0], server_side=True) as connection:
             assert re.fullmatch(r'<\d+>1 .*"/key/0".*\}\n', connection.makefile().readline())
+
+
+@pytest.mark.long
+def test_a_test_record_reaches_a_server_without_session_tickets(tmp_path, binary):
+    authority = Authority(tmp_path / "tls")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.server())
+    context.num_tickets = 0
+    with socket.create_server(("127.0.0.1", 0)) as server, sending(tmp_path, authority, server.getsockname()[1], "newline") as member:
+        command = subprocess.Popen([moonctl_binary(), "--endpoints", member.address, "sink", "test", "audit-log/syslog"])
+        with context.wrap_socket(server.accept()[0], server_side=True) as connection:
+            assert '"type":"test"' in connection.makefile().readline() and command.wait() == 0
 
 
 @pytest.fixture(scope="module")

@@ -1,3 +1,4 @@
+import MoonraftKVCodec
 import MoonraftStateMachine
 
 /// What the scripts of one request have read. Its entry carries the reads, and each member checks them at apply.

@@ -31,6 +31,8 @@ struct SinkRoute: Sendable {
         let promise = loop.makePromise(of: SinkTestResult.self)
         loop.execute {
             let transport = makeTransport()
+            // Otherwise the wait for a session ticket, which not every server sends, would outlast the test.
+            if let stream = transport as? SyslogStream { stream.timeout = min(stream.timeout, TimeAmount(timeout)) }
             let timer = loop.scheduleTask(in: TimeAmount(timeout)) { promise.succeed(silence) }
             transport.send(batch) { outcome in
                 let result = describe(outcome, (transport as? WebhookTransport)?.lastResponse)

@@ -21,6 +21,8 @@ final class SyslogStream: ExportTransport {
     private var connection: SyslogConnection?
     private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ExportOutcome) -> Void)?
     private var number = 0
+    /// For a batch, including its connection.
+    var timeout: TimeAmount
 
     init(_ host: String, _ port: Int, isSecure: Bool, _ framing: SyslogTarget.Framing, _ dialer: Dialer) {
         self.host = host
@@ -28,12 +30,13 @@ final class SyslogStream: ExportTransport {
         self.isSecure = isSecure
         self.framing = framing
         self.dialer = dialer
+        timeout = dialer.timeout
     }
 
     func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void) {
         number += 1
         let number = number
-        let timer = dialer.loop.assumeIsolated().scheduleTask(in: dialer.timeout) { [self] in
+        let timer = dialer.loop.assumeIsolated().scheduleTask(in: timeout) { [self] in
             fail(number, "the server takes no messages")
         }
         work = (number, batch.count, timer, done)
@@ -81,7 +84,7 @@ final class SyslogStream: ExportTransport {
         let tls = connection.tls
         let start = handshakeEnd ?? (tls?.isOpen == false ? nil : now)
         // The other half of the timeout is for the batch.
-        let longest = TimeAmount.nanoseconds(dialer.timeout.nanoseconds / 2)
+        let longest = TimeAmount.nanoseconds(timeout.nanoseconds / 2)
         let wait = tls?.isConfirmed == false ? longest : min(Self.refusalTime, longest)
         if let start, now >= start + wait { return body() }
         dialer.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [self] in

@@ -66,7 +66,8 @@ package struct ChainVerifier {
     package static func verify(
         _ sinks: [[String]], key: [UInt8]?, signers: [CheckpointKey] = [], isStrict: Bool = false
     ) throws(Defect) -> Report {
-        var verifier = ChainVerifier(finder: RecordFinder(chain: HashChain(key: key)), signers: signers, isStrict: isStrict)
+        var verifier = ChainVerifier(
+            finder: RecordFinder(chain: HashChain(key: key)), signers: signers, isStrict: isStrict)
         for paths in sinks {
             var files = SinkFiles(paths)
             do throws(FileReading.Failure) {
@@ -114,7 +115,8 @@ package struct ChainVerifier {
         let records = try finder.records(in: text)
         // A search would skip a wrapped record, and a reader would believe an added field.
         if isStrict && records.first?.line != text {
-            throw FileReading.Failure(message: "the line is not a record as a member wrote it; an export needs --no-strict")
+            throw FileReading.Failure(
+                message: "the line is not a record as a member wrote it; an export needs --no-strict")
         }
         if records.isEmpty { report.otherLines += 1 }
         for record in records {
