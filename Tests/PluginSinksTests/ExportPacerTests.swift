@@ -68,6 +68,16 @@ import Testing
         #expect(steps.first == .wait(0.2) && steps.last == .wait(5) && pace.problem == "no")
     }
 
+    @Test func aSlowReceiverSeldomRunsIntoTheTimeout() {
+        var pace = pace()
+        let timeouts = (0..<70).filter { _ in
+            let count = pace.lines
+            _ = pace.next(after: count > 60 ? .unanswered("late") : .received(count), of: count, now: 0, jitter: 0)
+            return count > 60
+        }
+        #expect(timeouts == [0, 2, 35, 68])
+    }
+
     @Test func patienceEnds() {
         var pace = pace(patience: 60)
         #expect(pace.next(after: .failed("away", after: nil), of: 9, now: 100, jitter: 0.5) == .wait(0.2))

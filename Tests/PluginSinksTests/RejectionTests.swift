@@ -1,6 +1,7 @@
 // Property: only a record that is rejected among accepted ones is lost, a feed marks that, and no record blocks a sink
 // whose receiver accepts later ones. Method: the exporter's decisions against scripted receivers, without a clock.
 
+import MoonraftCryptography
 import MoonraftText
 import Testing
 
@@ -105,8 +106,54 @@ import Testing
     @Test func aLongRunOfBadRecordsIsPassed() {
         let bad = (1...300).map(change)
         var sink = Sink(bad + ["good"])
-        sink.run(340, rejecting(bad))
-        #expect(sink.dead == bad && sink.received == ["good"])
+        sink.run(360, rejecting(bad))
+        let probes = 1 + bad.count / RejectionSearch.maxLossesPerProbe
+        #expect(sink.dead == bad && sink.received == Array(repeating: "good", count: probes))
+    }
+
+    @Test(arguments: [false, true])
+    func oneAcceptedRequestDuringAnOutageLosesFewRecordsAndAFeedMarksThem(isFeed: Bool) {
+        let all = (1...200).map(change)
+        var sink = Sink(all, isFeed: isFeed)
+        var once = [all[199]]
+        sink.run(500) { lines in
+            guard lines == once else { return .rejected("no") }
+            once = []
+            return .received(1)
+        }
+        #expect(sink.pace.problem == "no")
+        // Rejected notices count as losses.
+        #expect(sink.dead.count == RejectionSearch.maxLossesPerProbe / (isFeed ? 2 : 1))
+        sink.run(500, rejecting([]))
+        #expect(Set(sink.dead + sink.received) == Set(all + (isFeed ? [gap(1, sink.dead.count)] : [])))
+    }
+
+    @Test(arguments: [false, true])
+    func everyRecordIsAccountedForWhateverTheReceiverDoes(isFeed: Bool) {
+        let all = (1...80).map(change)
+        for seed in 1...30 {
+            var draws = 0
+            func random(below limit: Int) -> Int {
+                draws += 1
+                return Int(HashFunction.sha256.hash(Array("\(seed) \(draws)".utf8)).bytes[0]) % limit
+            }
+            var sink = Sink(all, batch: 8, isFeed: isFeed)
+            var accepted: [String] = []
+            let choices: [RecordVerdict] = [.accepted, .retry("later"), .rejected("no")]
+            for _ in 0..<8 {
+                sink.run(random(below: 60)) { _ in .rejected("no") }
+                sink.run(1 + random(below: 3)) { lines in
+                    let verdicts = lines.map { _ in choices[random(below: 3)] }
+                    accepted += zip(lines, verdicts).filter { $1 == .accepted }.map(\.0)
+                    return ExportOutcome(verdicts, status: 200, retryAfter: nil)
+                }
+                if random(below: 8) == 0 { sink.window.giveUp("away") }
+                sink.settleLosses()
+            }
+            sink.run(500, rejecting([]))
+            #expect(Set(accepted + sink.received + sink.dead).isSuperset(of: all), "seed \(seed)")
+            #expect(sink.window.bytes == 0, "seed \(seed)")
+        }
     }
 
     @Test func anOutageDuringTheSearchLosesNothing() {

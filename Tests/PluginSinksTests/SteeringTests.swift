@@ -87,6 +87,14 @@ import Testing
         #expect(DeadLetter(line: letter.record) == DeadLetter(record: letter.record), "as release 0.6 wrote it")
     }
 
+    @Test(arguments: [(#"{"a":1}"#, 2), (#"{"a":"#, 1)] as [(String, UInt64)])
+    func aLastDeadLetterWithoutANewlineIsReplayedIfItIsWhole(last: String, count: UInt64) throws {
+        try open(id, to: down)
+        try giveUp("a")
+        try "a\n\(last)".write(toFile: "\(sinks.directory)/\(id.deadLetterPath)", atomically: false, encoding: .utf8)
+        #expect(try sinks.replay(to: id, from: nil) == count)
+    }
+
     @Test func theNewestDeadLettersAreListed() throws {
         try giveUp("a", "b", "c")
         let letters = sinks.deadLetters(of: id)

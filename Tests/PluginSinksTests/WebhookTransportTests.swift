@@ -30,8 +30,12 @@ import Testing
     /// Reads a response with one letter for each record.
     private final class Letters: WebhookFormat {
         let header: String
+        let hasJudge: Bool
 
-        init(header: String = "fine") { self.header = header }
+        init(header: String = "fine", hasJudge: Bool = true) {
+            self.header = header
+            self.hasJudge = hasJudge
+        }
 
         func encode(_ batch: ExportBatch) -> WebhookPayload {
             WebhookPayload(body: batch.bytes, headers: [.init(name: "x-note", value: header)])
@@ -150,6 +154,11 @@ import Testing
         let long = String(repeating: "y", count: WebhookClient.maxResponseBytes + 1)
         #expect(try await send(1, [200], body: long, format: Letters()).outcomes[0].problem?.hasSuffix("long") == true)
         #expect(try await send(1, [200], body: long).outcomes == [.received(2)])
+    }
+
+    @Test func aFormatWithoutAJudgeNeedsOnlyTheStatus() async throws {
+        let long = String(repeating: "n", count: WebhookClient.maxResponseBytes + 1)
+        #expect(try await send(1, [200], body: long, format: Letters(hasJudge: false)).outcomes == [.received(2)])
     }
 
     @Test func aFormatCannotSmuggleAHeader() async throws {

@@ -11,7 +11,7 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
-from harness import Server, eventually, moonctl_binary
+from harness import ROOT, Server, eventually, moonctl_binary, run
 from receivers import Webhook
 from remote_sinks import configure, started
 from restores import restored
@@ -65,11 +65,29 @@ def test_a_restore_is_one_gap_even_if_the_receiver_is_away_at_first(tmp_path, bi
 
 
 @pytest.mark.long
-def test_a_forced_new_cluster_is_a_gap(tmp_path, binary):
+def test_each_restore_of_the_same_backup_is_a_gap_with_its_own_id(tmp_path, binary):
+    old, backup = Server(tmp_path).start(), tmp_path / "backup.db"
+    subprocess.run([moonctl_binary(), *old.ctl_flags, "snapshot", "save", backup], check=True, capture_output=True)
+    old.stop()
+    with Webhook() as hook:
+        for count in 1, 2:
+            member = restored(tmp_path, backup, name="r%d" % count)
+            member.config = configure(tmp_path, url=hook.url)
+            member.start()
+            eventually(lambda count=count: len({event["id"] for event in list(hook.events)}) == count)
+            member.stop()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_shared_set", [False, True])
+def test_a_forced_new_cluster_is_a_gap(tmp_path, binary, has_shared_set):
     with Webhook() as hook, Cluster(
             tmp_path, flags=[*FLAGS, "--config", str(configure(tmp_path, url=hook.url))]) as cluster:
         cluster.start()
         leader, (survivor, other) = leader_and_followers(cluster)
+        if has_shared_set:
+            for command in ["push", ROOT / "plugins/audit-log"], ["activate"]:
+                run([moonctl_binary(), "--endpoints", leader.address, "plugin", *command], timeout=60)
         survivor.client.put(b"/config/kept", b"1")
         survivor.kill()
         leader.client.put(b"/config/lost", b"1")

@@ -7,6 +7,7 @@ import Synchronization
 final class LuaFormat: WebhookFormat {
     private struct State {
         var vm: PluginVM?
+        var hasJudge = true
         /// The last batch and its records, because `judge` follows `encode`.
         var last: (batch: ExportBatch, records: [UInt8])?
     }
@@ -35,6 +36,8 @@ final class LuaFormat: WebhookFormat {
         }
     }
 
+    var hasJudge: Bool { state.withLock { $0.hasJudge } }
+
     func judge(_ response: WebhookResponse, to batch: ExportBatch) throws(SinkError) -> [RecordVerdict]? {
         try run("judge", on: batch) { vm, functions, records in
             guard let judge = functions.judge else { return nil }
@@ -58,6 +61,7 @@ final class LuaFormat: WebhookFormat {
                 guard let functions = vm.functions.sinks.format(of: sink) else {
                     throw HostError("init must open the sink \(sink) each time it runs")
                 }
+                state.hasJudge = functions.judge != nil
                 let known = state.last?.batch == batch ? state.last?.records : nil
                 let records = known ?? FormatRecord.encode(batch, now: plugin.environment.clock.now())
                 state.last = (batch, records)

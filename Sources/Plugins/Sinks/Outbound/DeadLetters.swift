@@ -118,5 +118,9 @@ package final class DeadLetters: Sendable {
             }
         }
         while let lines = try next() { try body(ExportBatch(bytes: Array(lines))) }
+        // An editor may omit the last newline. A line that a crash has cut short is not JSON, and its record is sent again.
+        if let rest = reader?.unfinished, rest.withUnsafeBytes({ JSONValue.isValid($0) }) {
+            try body(ExportBatch(bytes: rest + [0x0A]))
+        }
     }
 }

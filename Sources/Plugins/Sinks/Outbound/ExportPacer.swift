@@ -11,6 +11,9 @@ struct ExportPacer: Sendable, Equatable {
     static let maxWaitAfterRejection = 5.0
     /// After so many failures in a row, a batch is halved. Some receivers drop the connection when a body is too large.
     static let maxUnchangedRetries = 8
+    /// When a batch has grown too large for the timeout, it keeps its previous size for so many requests. Otherwise every
+    /// other request to a slow receiver would time out.
+    static let requestsBeforeRegrowth = 32
 
     enum Step: Equatable, Sendable {
         case proceed
@@ -24,6 +27,9 @@ struct ExportPacer: Sendable, Equatable {
     private let patience: Double
     /// The size that the receiver is believed to manage.
     private var limit: Int
+    /// Whether the last outcome has raised the limit.
+    private var hasGrown = false
+    private var requestsUntilGrowth = 0
     /// The size of a batch that may have arrived. It is repeated as it was, so its id stays the same.
     private var repeated: Int?
     private(set) var problem: String?
@@ -58,6 +64,8 @@ struct ExportPacer: Sendable, Equatable {
         var allowed = 0...Self.maxRequest
         func obey(_ seconds: Double?) { allowed = min(seconds ?? 0, Self.maxRequest)...Self.maxRequest }
         repeated = nil
+        let isFirstOfItsSize = hasGrown && count == limit
+        hasGrown = false
         switch outcome {
         case .busy(let seconds): return .wait(seconds)
         case .received: noteSuccess()
@@ -65,16 +73,18 @@ struct ExportPacer: Sendable, Equatable {
             noteSuccess()
             obey(after)
         case .rejected, .tooLarge:
-            limit = max(1, count / 2)
+            halve(count)
             guard rejectsAll else { return .proceed }
             allowed = 0...Self.maxWaitAfterRejection
         case .throttled(_, let after): obey(after)
-        case .unanswered: limit = max(1, count / 2)
+        case .unanswered:
+            halve(count)
+            if isFirstOfItsSize { requestsUntilGrowth = Self.requestsBeforeRegrowth }
         case .failed(_, let after):
             obey(after)
             repeated = count > 0 ? count : nil
             failures += 1
-            if after == nil, failures > Self.maxUnchangedRetries { limit = max(1, count / 2) }
+            if after == nil, failures > Self.maxUnchangedRetries { halve(count) }
         }
         problem = outcome.problem
         guard let problem else { return .proceed }
@@ -90,8 +100,16 @@ struct ExportPacer: Sendable, Equatable {
         return .giveUp(problem)
     }
 
+    private mutating func halve(_ count: Int) {
+        limit = max(1, count / 2)
+        requestsUntilGrowth = 0
+    }
+
     private mutating func noteSuccess() {
         forgetFailures()
+        requestsUntilGrowth = max(0, requestsUntilGrowth - 1)
+        guard requestsUntilGrowth == 0, limit < maxLines else { return }
+        hasGrown = true
         limit = min(maxLines, limit * 2)
     }
 }

@@ -43,6 +43,9 @@ struct ExportWindow {
     private var search = RejectionSearch()
     /// A change that was accepted ahead of its turn.
     private var earlyChange: Int?
+    /// Notices that the receiver has rejected. That may have been an outage, so they are due once more after it has
+    /// accepted a record.
+    private var rejectedNotice: (notice: GapNotice, isDue: Bool)?
     /// How much of the backlog is here.
     private(set) var bytes = 0
     /// Settle them before the next attempt.
@@ -85,9 +88,12 @@ struct ExportWindow {
 
     /// At most so many lines, and so many bytes unless a single line is larger. Nil if nothing waits.
     func nextAttempt(lines: Int, bytes: Int) -> Attempt? {
-        let skipped = search.isProbeDue ? search.probeDistance(among: unsettled - 1) : 0
         var attempt = Attempt()
-        for number in unsettledNumbers.dropFirst(skipped).prefix(search.isProbeDue ? 1 : lines) {
+        if let rejectedNotice, rejectedNotice.isDue {
+            attempt.batch.append(line: rejectedNotice.notice.line)
+            return attempt
+        }
+        for number in nextNumbers(lines) {
             // An early change may have to be repeated, and must then precede the later ones.
             if let earlyChange, let first = attempt.numbers.first, first < earlyChange, earlyChange < number { break }
             let line = self[number].notice?.line ?? self[number].line ?? []
@@ -98,11 +104,23 @@ struct ExportWindow {
         return attempt.numbers.isEmpty ? nil : attempt
     }
 
+    private func nextNumbers(_ count: Int) -> [Int] {
+        guard search.isProbeDue else { return Array(unsettledNumbers.prefix(count)) }
+        if let probe = search.repeatedProbe { return [probe] }
+        return Array(unsettledNumbers.dropFirst(search.probeDistance(among: unsettled - 1)).prefix(1))
+    }
+
     // MARK: - Outcomes
 
     /// - Returns: whether the receiver seems to reject everything.
     mutating func note(_ outcome: ExportOutcome, of attempt: Attempt) -> Bool {
-        guard let last = attempt.numbers.last else { return false }
+        guard let last = attempt.numbers.last else {
+            switch outcome {
+            case .received, .rejected, .tooLarge: rejectedNotice = nil
+            default: break
+            }
+            return false
+        }
         if !search.isProbeDue { triedEnd = max(triedEnd, last + 1) }
         switch outcome {
         case .received(let count): for number in attempt.numbers.prefix(count) { accept(number) }
@@ -127,6 +145,7 @@ struct ExportWindow {
     mutating func giveUp(_ explanation: String) {
         forgetRejections()
         earlyChange = nil
+        rejectedNotice?.isDue = false
         for number in Array(unsettledNumbers) where number < triedEnd && self[number].notice == nil {
             lose(number, .undelivered, explanation)
         }
@@ -135,6 +154,7 @@ struct ExportWindow {
     private mutating func accept(_ number: Int) {
         settle(number)
         guard self[number].notice == nil else { return search.noticeWasAccepted(number) }
+        rejectedNotice?.isDue = true
         if search.isProbeDue {
             if isFeed { earlyChange = number }
         } else if let early = earlyChange.take(), early > number {
@@ -156,17 +176,22 @@ struct ExportWindow {
     }
 
     private mutating func lose(_ number: Int, _ reason: GapNotice.Reason, _ explanation: String) {
-        search.forgetSuspect()
-        // A receiver that rejects notices cannot be told. The change itself is among the dead letters already.
-        guard self[number].notice == nil, let line = self[number].line else { return settle(number) }
+        search.recordWasLost()
+        if let notice = self[number].notice {
+            // The change itself is among the dead letters already.
+            if rejectedNotice == nil { rejectedNotice = (notice, false) } else { rejectedNotice?.notice.merge(notice) }
+            return settle(number)
+        }
+        guard let line = self[number].line else { preconditionFailure("record \(number) has no line and no notice") }
         if losses.last?.explanation != explanation { losses.append(Loss(explanation: explanation, reason: reason)) }
         losses[losses.count - 1].records.batch.append(line: line)
         losses[losses.count - 1].records.numbers.append(number)
     }
 
     private mutating func settle(_ number: Int) {
+        // A repeated probe is settled already.
+        if !self[number].isSettled { unsettled -= 1 }
         self[number].isSettled = true
-        unsettled -= 1
     }
 
     // MARK: - Dropping

@@ -8,6 +8,8 @@ struct RejectionSearch {
     static let maxNearProbes = 4
     /// Further probes get past a long run of bad records. After them, the newest record alternates with a sweep.
     private static let farDistances = [16, 64, 256, 1_024, 4_096]
+    /// After so many losses in a row, the accepted probe is sent again. The receiver may have been up only for a moment.
+    static let maxLossesPerProbe = 32
 
     /// The oldest record, if it was rejected alone.
     private var suspect: Int?
@@ -15,6 +17,9 @@ struct RejectionSearch {
     private(set) var isProbeDue = false
     /// The newest probe that was accepted.
     private var acceptedProbe = 0
+    private var lossesInARow = 0
+    /// The probe that is due, if it is one that was accepted before.
+    private(set) var repeatedProbe: Int?
     /// The end of the rejected batch that is being divided.
     private var dividedEnd = 0
     /// The rest of a divided batch of which a part was accepted.
@@ -32,18 +37,23 @@ struct RejectionSearch {
     ///
     /// - Parameter isNearEnd: whether it is one of the last records, which may get no good probe for a long time.
     func isAtFault(_ number: Int, isNearEnd: Bool) -> Bool {
-        number < acceptedProbe || (isNearEnd && tail.contains(number))
+        number < acceptedProbe ? lossesInARow < Self.maxLossesPerProbe : isNearEnd && tail.contains(number)
     }
 
     mutating func batchWasRejected(through last: Int) { dividedEnd = max(dividedEnd, last + 1) }
 
     mutating func oldestWasRejected(_ number: Int, canProbe: Bool) {
         suspect = number
-        isProbeDue = canProbe
+        repeatedProbe = number < acceptedProbe ? acceptedProbe : nil
+        acceptedProbe = 0
+        isProbeDue = canProbe || repeatedProbe != nil
     }
 
-    /// Call it when a record is lost, because its notice takes its number.
-    mutating func forgetSuspect() { suspect = nil }
+    mutating func recordWasLost() {
+        // Its notice takes its number.
+        suspect = nil
+        lossesInARow += 1
+    }
 
     /// - Returns: whether the receiver seems to reject everything.
     mutating func probeWasRejected(among count: Int) -> Bool {
@@ -59,6 +69,7 @@ struct RejectionSearch {
     }
 
     mutating func wasAccepted(_ number: Int) {
+        lossesInARow = 0
         if isProbeDue {
             isProbeDue = false
             probes = 0

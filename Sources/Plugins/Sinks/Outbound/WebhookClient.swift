@@ -39,6 +39,8 @@ final class WebhookClient: @unchecked Sendable {
         getenv(name).flatMap { $0.pointee == 0 ? nil : String(cString: $0) }
     }
 
+    private var judge: (any WebhookFormat)? { target.format.flatMap { $0.value.hasJudge ? $0.value : nil } }
+
     func cancel() { if let curl { moonraft_curl_cancel(curl) } }
 
     /// - Parameter addresses: of the host, IPv6 in brackets. Without any, libcurl looks them up.
@@ -83,7 +85,7 @@ final class WebhookClient: @unchecked Sendable {
         if file != nil || directory != nil { moonraft_curl_trust_only(curl, file, directory) }
         if !tls.certificate.isEmpty { moonraft_curl_identify(curl, tls.certificate, tls.key) }
         moonraft_curl_limit_time(
-            curl, max(1, Int(timeout / .milliseconds(1))), target.format == nil ? Self.maxExplanationMilliseconds : 0)
+            curl, max(1, Int(timeout / .milliseconds(1))), judge == nil ? Self.maxExplanationMilliseconds : 0)
         return moonraft_curl_send(
             curl, "POST", url.origin + url.target, request.body, request.body.count, Self.maxResponseBytes,
             Int(target.delivery.timeout) + 1)
@@ -97,7 +99,7 @@ final class WebhookClient: @unchecked Sendable {
         let retryAfter = raw.retry_after_seconds > 0 ? Double(raw.retry_after_seconds) : nil
         let byStatus = ExportOutcome(
             status: response.status, explanation: text.clean(response.body), retryAfter: retryAfter, of: batch.count)
-        guard let format = target.format?.value else { return byStatus }
+        guard let format = judge else { return byStatus }
         do throws(SinkError) {
             guard raw.status != 0 else { throw SinkError("it is incomplete or too long") }
             guard let verdicts = try format.judge(response, to: batch) else { return byStatus }

@@ -8,6 +8,10 @@ package protocol WebhookFormat: AnyObject, Sendable {
     /// cannot encode, and finds a size that fits its budget.
     func encode(_ batch: ExportBatch) throws(SinkError) -> WebhookPayload
 
+    /// Without a judge the status decides, so the body of a response may be late, incomplete or too long. Valid after
+    /// ``encode(_:)``.
+    var hasJudge: Bool { get }
+
     /// Called for each complete response that is not a redirect.
     ///
     /// - Returns: one verdict for each record, or nil to let the status decide.

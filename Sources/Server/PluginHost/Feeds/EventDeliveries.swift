@@ -117,13 +117,6 @@ final class EventDeliveries {
                 parked[id] = origin + 1
             }
         }
-        for i in feeds.indices {
-            guard let gap = restore.forced, unaware.remove(feeds[i].statistics.id) != nil else { continue }
-            announceRestore(of: gap, to: &feeds[i])
-            // The history is intact, so the feed keeps its position.
-            let position = feeds[i].durable
-            feeds[i].record?.revision = position
-        }
         hasBegun = true
         forgetOldFeeds(plugins)
         isStoreBroken = false
@@ -168,6 +161,7 @@ final class EventDeliveries {
 
     private func hasMore(_ feed: ChangeFeed) -> Bool {
         feed.record != nil || feed.clusterEvent < nextClusterEvent || feed.position.revision <= source.published
+            || unaware.contains(feed.statistics.id)
     }
 
     /// Delivers at most one batch to each feed that is due, because requests may wait for audit records on this thread.
@@ -220,6 +214,13 @@ final class EventDeliveries {
     }
 
     private func deliver(to plugins: EventHooks, _ feed: inout ChangeFeed) {
+        // Not earlier, because loading the cluster's set begins all feeds anew.
+        if let gap = restore.forced, unaware.remove(feed.statistics.id) != nil {
+            announceRestore(of: gap, to: &feed)
+            // The history is intact, so the feed keeps its position.
+            let position = feed.durable
+            feed.record?.revision = position
+        }
         if let record = feed.record {
             let outcome = plugins.deliver([record], to: feed.index)
             switch next(&feed, outcome, 1, isRecord: true) {
@@ -281,7 +282,10 @@ final class EventDeliveries {
             "a change feed reports a gap, because the cluster may have lost changes",
             metadata: ["plugin": "\(feed.statistics.id)", "revision": "\(revisions.upperBound)"])
         feed.statistics.gaps += 1
-        feed.record = source.gap(revisions, "restored")
+        var gap = source.gap(revisions, "restored")
+        // Receivers drop ids that they know, and the same backup may be restored again.
+        gap.id += ".\(timeSince1970().wholeMilliseconds)"
+        feed.record = gap
     }
 
     private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
