@@ -128,6 +128,22 @@ import Testing
         #expect(Set(sink.dead + sink.received) == Set(all + (isFeed ? [gap(1, sink.dead.count)] : [])))
     }
 
+    /// A second probe once made the feed forget the first, so the receiver ended with an older value.
+    @Test(arguments: 100...103)
+    func aFeedEndsInOrderAfterTwoAcceptedProbes(outage: Int) {
+        let all = (1...60).map(change)
+        var sink = Sink(all, isFeed: true)
+        var once = [all[59]]
+        sink.run(outage) { lines in
+            guard lines == once else { return .rejected("no") }
+            once = []
+            return .received(1)
+        }
+        sink.run(500, rejecting([]))
+        let kept = all.dropFirst(sink.dead.count)
+        #expect(sink.received.filter(all.contains).suffix(kept.count) == kept)
+    }
+
     @Test(arguments: [false, true])
     func everyRecordIsAccountedForWhateverTheReceiverDoes(isFeed: Bool) {
         let all = (1...80).map(change)
@@ -185,6 +201,15 @@ import Testing
         sink.run(20, rejecting([change(1)] + (rejectsGaps ? [gap(1, 1)] : [])))
         #expect(sink.received == [change(2)] + (rejectsGaps ? [] : [gap(1, 1)]))
         #expect(sink.dead == [change(1)] && !sink.window.owesNotice)
+    }
+
+    @Test func aFeedEndsInOrderAfterGivingUpBeforeAnAcceptedProbe() {
+        var sink = Sink((1...3).map(change), batch: 1, isFeed: true)
+        sink.run(4, rejecting([change(1), change(2)]))
+        sink.window.giveUp("away")
+        sink.settleLosses()
+        sink.run(9, rejecting([]))
+        #expect(sink.received == [change(3), gap(1, 1, "undelivered"), change(2), change(3)])
     }
 
     @Test func changesThatAreGivenUpLeaveOneGap() {

@@ -144,7 +144,7 @@ struct ExportWindow {
     /// Makes losses of the records that were tried. Notices stay until the receiver is back.
     mutating func giveUp(_ explanation: String) {
         forgetRejections()
-        earlyChange = nil
+        if let earlyChange, earlyChange > triedEnd { forgetEarlyChange() } else { earlyChange = nil }
         rejectedNotice?.isDue = false
         for number in Array(unsettledNumbers) where number < triedEnd && self[number].notice == nil {
             lose(number, .undelivered, explanation)
@@ -156,13 +156,23 @@ struct ExportWindow {
         guard self[number].notice == nil else { return search.noticeWasAccepted(number) }
         rejectedNotice?.isDue = true
         if search.isProbeDue {
+            if earlyChange != number { forgetEarlyChange() }
             if isFeed { earlyChange = number }
         } else if let early = earlyChange.take(), early > number {
-            // It is sent again in its turn, so the receiver's last value of each key is the newest.
-            self[early].isSettled = false
-            unsettled += 1
+            repeatInTurn(early)
         }
         search.wasAccepted(number)
+    }
+
+    /// Repeats it if changes before it still wait.
+    private mutating func forgetEarlyChange() {
+        if let early = earlyChange.take(), unsettledNumbers.contains(where: { $0 < early }) { repeatInTurn(early) }
+    }
+
+    /// The receiver's last value of each key must be the newest.
+    private mutating func repeatInTurn(_ number: Int) {
+        self[number].isSettled = false
+        unsettled += 1
     }
 
     private mutating func rejectAlone(_ number: Int, _ explanation: String) -> Bool {
