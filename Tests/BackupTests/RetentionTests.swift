@@ -159,6 +159,21 @@ struct RetentionTests {
         #expect(member.store.bases.count == remaining)
     }
 
+    @Test func aLoweredRetentionAppliesWithTheNextBackup() throws {
+        let member = try member(backups: 7, retentionHours: 72)
+        member.options.retentionSeconds = 2 * 3_600
+        try member.restart()
+        try member.backUp()
+        #expect(member.store.bases.count == 3)
+    }
+
+    @Test func aJumpOfTheOnlyClockDeletesFewBackupsEachTime() throws {
+        let member = try member(backups: 7, retentionHours: 10)
+        member.pass(seconds: 86_400)
+        try member.backUp(times: 2)
+        #expect(member.store.bases.count == 9 - 2 * Retention.maxExpiredAtOnce)
+    }
+
     @Test func backupsExpireWhileUploadsFailButTheLastOnesStay() throws {
         let member = try member(backups: 5, retentionHours: 10)
         member.store.quirks.rejected = ""

@@ -162,6 +162,18 @@ package struct BackupPlan: Sendable {
         Array(unneeded(forLast: options.keptSeconds, before: newest, at: now).prefix(surplus(after: newest).count))
     }
 
+    /// How many of the oldest backups are beyond the retention even if a clock has jumped ahead. For that, the time from one
+    /// backup to the next counts as one interval at most.
+    func longExpiredCount(before newest: BackupName) -> Int {
+        let times = (older(than: newest) + [newest]).map(\.time)
+        var age: Int64 = 0
+        for i in times.indices.dropLast().reversed() {
+            age += min(max(0, times[i + 1] - times[i]), options.intervalSeconds)
+            if age >= options.keptSeconds { return i }
+        }
+        return 0
+    }
+
     /// The backups that may make room on a full volume, oldest first. `keep` gives way to new backups, but `retention` does not.
     func dispensable(at now: Int64) -> [BackupName] {
         guard let newest = newest(at: now) else { return [] }

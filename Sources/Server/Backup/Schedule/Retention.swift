@@ -33,7 +33,9 @@ final class Retention {
     /// Returns the number of deleted base backups. A failure is reported here, because it must not cause another backup.
     func expire(before newest: BackupName, _ plan: BackupPlan) -> Int {
         let expired = plan.expired(before: newest, at: now)
-        let limit = context.options.retentionSeconds > 0 ? Self.maxExpiredAtOnce : .max
+        let limit =
+            context.options.retentionSeconds > 0
+            ? max(Self.maxExpiredAtOnce, plan.longExpiredCount(before: newest)) : .max
         do {
             guard try expired.isEmpty || proofs.prove(newest) else { return 0 }
             if !expired.isEmpty { dueAt = context.clock.now() + .seconds(context.options.intervalSeconds) }
