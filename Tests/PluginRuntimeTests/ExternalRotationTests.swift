@@ -46,7 +46,8 @@ import Testing
     }
 
     /// Version 0.6 has not stored the end of the chain.
-    @Test(arguments: ["a/x.1", ".chain-a+x"]) func theChainContinuesAfterARestartWithout(file: String) throws {
+    @Test(arguments: ["a/x.1", ".chain-a+x.last"])
+    func theChainContinuesAfterARestartWithout(file: String) throws {
         try write(to: open())
         rename(path, path + ".1")
         try FileManager.default.removeItem(atPath: "\(directory)/\(file)")
@@ -103,7 +104,7 @@ import Testing
     @Test func aGroupCanReachItsFilesAndNothingElse() throws {
         _ = try open()
         _ = try open(group: "\(getegid())")
-        let paths = [directory, directory + "/a", path, directory + "/.chain-a+x"]
+        let paths = [directory, directory + "/a", path, directory + "/.chain-a+x.last"]
         #expect(try paths.map(mode) == [0o710, 0o750, 0o640, 0o600])
         // logrotate's `create` may have set the mode.
         _ = try open()

@@ -66,7 +66,8 @@ package final class FileSink: PluginSink {
         try permissions.makeDirectories(directory, below: options.path)
         try openFile()
         guard options.isChained else { return }
-        let name = ".chain-" + options.path.split(separator: "/").joined(separator: "+")
+        // The suffix keeps it out of a pattern for the sinks themselves, such as `**/*.jsonl` of a log shipper.
+        let name = ".chain-" + options.path.split(separator: "/").joined(separator: "+") + ".last"
         headFile = try? ChainHeadFile(AtomicFile(directory: directory, name: name))
         if let end = try Self.endOfChain(at: path) {
             chain.resume(after: end.link.head)
