@@ -82,6 +82,16 @@ import Testing
         #expect(state == expected && log.isEmpty)
     }
 
+    @Test func deadLettersAtTheirLimitAreKeptAndTakeNoMoreUntilAReplay() throws {
+        let letters = DeadLetters(directory: directory, path: "full.jsonl", maxBytes: 100)
+        let batch = ExportBatch(bytes: Array("a\n".utf8))
+        for _ in 1...2 { try letters.write(batch, reason: "") }
+        #expect(throws: SinkError.self) { try letters.write(batch, reason: "") }
+        #expect(try letters.count() == 2)
+        try letters.move { _ in }
+        try letters.write(batch, reason: "")
+    }
+
     @Test func onlyTheRejectedLineBecomesADeadLetter() async throws {
         try write(["a", "b"])
         let steps: [(String, ExportOutcome)] = [

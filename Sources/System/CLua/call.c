@@ -218,6 +218,15 @@ int32_t moonraft_vm_call_format(
     return vm_protected_call(vm, call_format, &r, 0);
 }
 
+int32_t moonraft_vm_format_parameters(moonraft_vm *vm, int32_t function) {
+    lua_Debug info;
+    lua_rawgetp(vm->L, LUA_REGISTRYINDEX, &key_functions);
+    lua_rawgeti(vm->L, -1, function);
+    lua_getinfo(vm->L, ">u", &info);
+    lua_pop(vm->L, 1);
+    return info.isvararg ? INT32_MAX : info.nparams;
+}
+
 static size_t copy_string(lua_State *L, int index, char *target, size_t limit) {
     size_t count;
     const char *text = lua_tolstring(L, index, &count);

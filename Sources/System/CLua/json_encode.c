@@ -19,39 +19,47 @@ static void add(encoder *e, const char *bytes, size_t count) {
     if (!buffer_append(e->out, bytes, count)) luaL_error(e->L, "out of memory");
 }
 
-static void add_string(encoder *e, const char *text, size_t count) {
+// Escapes one character, or one byte that is not UTF-8.
+static char *escape(char *out, unsigned char c) {
     static const char hex[] = "0123456789abcdef";
-    const unsigned char *p = (const unsigned char *)text, *end = p + count, *kept = p;
+    if (c >= 0x80) return stpcpy(out, "\xEF\xBF\xBD");
+    *out++ = '\\';
+    if (c == '"' || c == '\\') {
+        *out++ = (char)c;
+    } else if (c == '\n' || c == '\r' || c == '\t') {
+        *out++ = c == '\n' ? 'n' : c == '\r' ? 'r' : 't';
+    } else {
+        out = stpcpy(out, "u00");
+        *out++ = hex[c >> 4];
+        *out++ = hex[c & 15];
+    }
+    return out;
+}
+
+// Works in chunks, because JSON inside a string has an escape every few bytes.
+static void add_string(encoder *e, const char *text, size_t count) {
+    enum { CHUNK_BYTES = 256, LONGEST_ESCAPE = 6 };
+    const unsigned char *p = (const unsigned char *)text, *end = p + count;
     vm_charge(e->L, 1 + count / 16);
     add(e, "\"", 1);
     while (p < end) {
-        unsigned char c = *p;
-        if (c >= 0x20 && c < 0x80 && c != '"' && c != '\\') {
-            p++;
-            continue;
+        char chunk[CHUNK_BYTES * LONGEST_ESCAPE], *out = chunk;
+        const unsigned char *chunk_end = end - p > CHUNK_BYTES ? p + CHUNK_BYTES : end;
+        while (p < chunk_end) {
+            unsigned char c = *p;
+            size_t length;
+            if (c >= 0x20 && c < 0x80 && c != '"' && c != '\\') {
+                *out++ = (char)*p++;
+            } else if (c >= 0x80 && (length = utf8_length(p, end))) {
+                while (length--) *out++ = (char)*p++;
+            } else if (c < 0x80 || e->replace) {
+                out = escape(out, *p++);
+            } else {
+                luaL_error(e->L, "a string is not UTF-8 (byte %d)", (int)(p - (const unsigned char *)text) + 1);
+            }
         }
-        size_t length = c >= 0x80 ? utf8_length(p, end) : 0;
-        if (length) {
-            p += length;
-            continue;
-        }
-        add(e, (const char *)kept, (size_t)(p - kept));
-        char escape[6] = {'\\', 'u', '0', '0', hex[c >> 4], hex[c & 15]};
-        if (c >= 0x80) {
-            if (!e->replace) luaL_error(e->L, "a string is not UTF-8 (byte %d)", (int)(p - (const unsigned char *)text) + 1);
-            add(e, "\xEF\xBF\xBD", 3);
-        } else if (c == '"' || c == '\\') {
-            escape[1] = (char)c;
-            add(e, escape, 2);
-        } else if (c == '\n' || c == '\r' || c == '\t') {
-            escape[1] = c == '\n' ? 'n' : c == '\r' ? 'r' : 't';
-            add(e, escape, 2);
-        } else {
-            add(e, escape, 6);
-        }
-        kept = ++p;
+        add(e, chunk, (size_t)(out - chunk));
     }
-    add(e, (const char *)kept, (size_t)(p - kept));
     add(e, "\"", 1);
 }
 

@@ -102,7 +102,10 @@ void marshal_encode(lua_State *L, buffer *out, int index) { encode(L, out, lua_a
 
 // Data from Swift should always be well formed. The checks turn a bug there into an error instead of an invalid
 // read.
-static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end, int depth) {
+//
+// `fields` is the expected size of a map, and gets its actual size. The maps of an array are alike, and a table that grows
+// field by field is rebuilt several times.
+static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end, int depth, int *fields) {
     if (p >= end || depth > MAX_DEPTH + 2) luaL_error(L, "malformed value from the host");
     uint8_t tag = *p++;
     size_t left = (size_t)(end - p);
@@ -146,8 +149,9 @@ static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end,
         luaL_checkstack(L, 4, "value nested too deep");
         lua_newtable(L);
         lua_Integer i = 0;
+        int item_fields = 0;
         while (p < end && *p != MOONRAFT_END) {
-            p = decode(L, p, end, depth + 1);
+            p = decode(L, p, end, depth + 1, &item_fields);
             lua_rawseti(L, -2, ++i);
         }
         if (p >= end) break;
@@ -159,15 +163,15 @@ static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end,
     }
     case MOONRAFT_PENDING:
         if (left == 0 || *p != MOONRAFT_MAP) break;
-        p = decode(L, p, end, depth);
+        p = decode(L, p, end, depth, fields);
         pending_mark(L);
         return p;
     case MOONRAFT_MAP: {
         luaL_checkstack(L, 4, "value nested too deep");
-        lua_newtable(L);
-        while (p < end && *p != MOONRAFT_END) {
-            p = decode(L, p, end, depth + 1);
-            p = decode(L, p, end, depth + 1);
+        lua_createtable(L, 0, *fields);
+        for (*fields = 0; p < end && *p != MOONRAFT_END; ++*fields) {
+            p = decode(L, p, end, depth + 1, &(int){0});
+            p = decode(L, p, end, depth + 1, &(int){0});
             if (lua_isnil(L, -2)) break;
             lua_rawset(L, -3);
         }
@@ -186,7 +190,7 @@ int marshal_decode(lua_State *L, const uint8_t *bytes, size_t count) {
     luaL_checkstack(L, 16, "too many results");
     while (p < end) {
         if (++pushed > 8) luaL_error(L, "malformed value from the host");
-        p = decode(L, p, end, 0);
+        p = decode(L, p, end, 0, &(int){0});
     }
     return pushed;
 }

@@ -1,3 +1,4 @@
+import Glibc
 import MoonraftCryptography
 import MoonraftPluginSinks
 import MoonraftText
@@ -19,6 +20,8 @@ struct FormatRecord {
     /// The array of records for a format, encoded for Lua.
     static func encode(_ batch: ExportBatch, now: Double) -> [UInt8] {
         var encoder = LuaEncoder()
+        // Each line is there twice, as `json` and as `event`.
+        encoder.reserveCapacity(2 * batch.bytes.count)
         let scratch = TextBuffer()
         encoder.addArray { encoder in
             batch.forEach { line in
@@ -97,7 +100,9 @@ struct FormatRecord {
         var offset = 0
 
         mutating func skip(_ text: StaticString) -> Bool {
-            guard text.withUTF8Buffer({ line[offset...].starts(with: $0) }) else { return false }
+            guard let start = line.baseAddress, line.count - offset >= text.utf8CodeUnitCount,
+                memcmp(start + offset, text.utf8Start, text.utf8CodeUnitCount) == 0
+            else { return false }
             offset += text.utf8CodeUnitCount
             return true
         }

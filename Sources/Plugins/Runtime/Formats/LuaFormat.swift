@@ -42,7 +42,10 @@ final class LuaFormat: WebhookFormat {
         try run("judge", on: batch) { vm, functions, records in
             guard let judge = functions.judge else { return nil }
             let table = LuaValue.table([("status", .integer(Int64(response.status))), ("body", .string(response.body))])
-            let (verdicts, reasons) = try vm.callFormat(judge, LuaEncoder.encode(table) + records)
+            var arguments = LuaEncoder.encode(table)
+            // Most judges read only the response, and the tables of the records are expensive.
+            if vm.parameterCount(ofFormat: judge) > 1 { arguments += records }
+            let (verdicts, reasons) = try vm.callFormat(judge, arguments)
             // Nil with a message is how Lua reports a failure.
             if verdicts == .null && reasons == .null { return nil }
             return try Self.verdicts(verdicts, reasons, count: batch.count, response)

@@ -283,6 +283,11 @@ final class PluginVM {
         return (results[position: 1] ?? .null, results[position: 2] ?? .null)
     }
 
+    /// How many arguments a function of a format can see.
+    func parameterCount(ofFormat function: Int32) -> Int {
+        handle.map { Int(moonraft_vm_format_parameters($0, function)) } ?? 0
+    }
+
     private func dropIfStopped(by failure: Failure) {
         switch failure.kind {
         case .instructions, .time, .memory:

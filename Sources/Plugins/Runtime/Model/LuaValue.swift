@@ -130,6 +130,8 @@ struct LuaEncoder {
         return encoder.bytes
     }
 
+    mutating func reserveCapacity(_ count: Int) { bytes.reserveCapacity(count) }
+
     mutating func add(_ value: LuaValue) {
         switch value {
         case .null: tag(MOONRAFT_NIL.int32)

@@ -10,10 +10,13 @@ package final class DeadLetters: Sendable {
     /// Below the sink directory.
     let path: String
     private let directory: String
+    /// With files of this size in all, no letter is added. None is removed either, because it is the last copy of its record.
+    private let maxBytes: Int
     /// Held while the current file is written or renamed.
     private let writing = Mutex(())
 
-    init(directory: String, path: String) {
+    init(directory: String, path: String, maxBytes: Int = 1 << 30) {
+        self.maxBytes = maxBytes
         self.directory = directory
         self.path = path
     }
@@ -29,8 +32,13 @@ package final class DeadLetters: Sendable {
         var lines: [[UInt8]] = []
         batch.forEach { lines.append(DeadLetter(record: Array($0), time: time, reason: reason).line) }
         try writing.withLock { _ throws(SinkError) in
+            guard storedBytes < maxBytes else {
+                throw SinkError("the dead letters have reached \(maxBytes >> 20) MiB; replay them, or move them away")
+            }
+            var options = SinkOptions(path: path)
+            options.maxFiles = .max
             let isNew = access(currentFile, F_OK) != 0
-            let file = try FileSink(directory: directory, options: SinkOptions(path: path))
+            let file = try FileSink(directory: directory, options: options)
             defer { file.close() }
             for line in lines {
                 try line.withUnsafeBufferPointer { bytes throws(SinkError) in
@@ -39,6 +47,13 @@ package final class DeadLetters: Sendable {
             }
             try file.flush(now: now)
             if isNew { synchronizeDirectories() }
+        }
+    }
+
+    private var storedBytes: Int {
+        RotatedFiles.all(of: currentFile).reduce(0) { sum, file in
+            var status = stat()
+            return stat(file, &status) == 0 ? sum + status.st_size : sum
         }
     }
 

@@ -2,10 +2,10 @@
 local formats = require("moonraft.formats")
 
 local function encode(records)
-  local lines = formats.join(records, "\n", function(record)
+  local lines = formats.lines(records, function(record)
     return '{"create":{"_id":"' .. record.id .. '"}}\n' .. formats.document(record, "@timestamp")
   end)
-  return lines .. "\n", { ["Content-Type"] = "application/x-ndjson" }
+  return lines, { ["Content-Type"] = "application/x-ndjson" }
 end
 
 -- The status is 200 even if no record was stored.

@@ -1,18 +1,27 @@
 -- What formats share. They join text, because decoding and encoding each record would take several times as long.
 local M = {}
 
--- The results of `encode` for all records, with the separator between them.
-function M.join(records, separator, encode)
+local function map(records, encode)
   local parts = {}
   for i = 1, #records do parts[i] = encode(records[i]) end
-  return table.concat(parts, separator)
+  return parts
+end
+
+-- The results of `encode` for all records, with the separator between them.
+function M.join(records, separator, encode) return table.concat(map(records, encode), separator) end
+
+-- The results of `encode` for all records, each with a line break.
+function M.lines(records, encode)
+  local parts = map(records, encode)
+  parts[#parts + 1] = ""
+  return table.concat(parts, "\n")
 end
 
 -- The record as a JSON object that begins with its id and its time. Other JSON values become the field `data`.
 function M.document(record, time_field)
-  local start = '{"record_id":"' .. record.id .. '","' .. time_field .. '":"' .. record.time .. '",'
-  if record.json:sub(1, 2) == '{"' then return start .. record.json:sub(2) end
-  return start .. '"data":' .. record.json .. "}"
+  local text = record.json
+  local fields = text:sub(1, 2) == '{"' and text:sub(2) or '"data":' .. text .. "}"
+  return '{"record_id":"' .. record.id .. '","' .. time_field .. '":"' .. record.time .. '",' .. fields
 end
 
 -- The body of a response if it is a JSON object, and otherwise an empty table.

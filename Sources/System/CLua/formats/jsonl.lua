@@ -2,8 +2,8 @@
 local formats = require("moonraft.formats")
 
 local function encode(records)
-  local lines = formats.join(records, "\n", function(record) return formats.document(record, "timestamp") end)
-  return lines .. "\n", { ["Content-Type"] = "application/x-ndjson" }
+  local lines = formats.lines(records, function(record) return formats.document(record, "timestamp") end)
+  return lines, { ["Content-Type"] = "application/x-ndjson" }
 end
 
 -- Older releases of ClickHouse respond with 500 to a row that does not fit the table. It would block all later ones.

@@ -227,6 +227,9 @@ int32_t moonraft_vm_call(
 int32_t moonraft_vm_call_format(
     moonraft_vm *vm, int32_t function, const uint8_t *data, size_t data_count, moonraft_budget budget);
 
+// How many arguments such a function can see.
+int32_t moonraft_vm_format_parameters(moonraft_vm *vm, int32_t function);
+
 // Caches the decisions of a hook that depends on nothing but its arguments and the configuration.
 void moonraft_vm_remember(moonraft_vm *vm, int32_t phase);
 // Whether such a hook is known to allow the request in the view, so that it need not be called.
