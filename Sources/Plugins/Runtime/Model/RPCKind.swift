@@ -118,10 +118,10 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
 
 /// A set of remote calls.
 package struct RPCSet: OptionSet, Sendable, Hashable {
-    package let rawValue: UInt64
-    package init(rawValue: UInt64) { self.rawValue = rawValue }
-    package init(_ kind: RPCKind) { rawValue = 1 << UInt64(kind.rawValue) }
-    package init(_ kinds: [RPCKind]) { rawValue = kinds.reduce(0) { $0 | 1 << UInt64($1.rawValue) } }
+    package let rawValue: UInt128
+    package init(rawValue: UInt128) { self.rawValue = rawValue }
+    package init(_ kind: RPCKind) { rawValue = 1 << kind.rawValue }
+    package init(_ kinds: [RPCKind]) { rawValue = kinds.reduce(0) { $0 | 1 << $1.rawValue } }
 
     package static let all = RPCSet(RPCKind.allCases)
     package static let writes = RPCSet([.put, .deleteRange, .txn])
@@ -151,5 +151,5 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     /// Adds the requests in which scripts write by themselves, if the set has writes.
     var withScripts: RPCSet { isDisjoint(with: .writes) ? self : union(RPCSet([.call, .timer, .job, .leaseExpire])) }
 
-    package func contains(_ kind: RPCKind) -> Bool { rawValue & (1 << UInt64(kind.rawValue)) != 0 }
+    package func contains(_ kind: RPCKind) -> Bool { rawValue & (1 << kind.rawValue) != 0 }
 }
