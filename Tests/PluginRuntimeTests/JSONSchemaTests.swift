@@ -63,6 +63,19 @@ import Testing
             """#)
     }
 
+    @Test func draft07HasItsOwnKeywords() throws {
+        try run(
+            #"""
+            local function old(text) return '{"$schema": "http://json-schema.org/draft-07/schema#", ' .. text .. '}' end
+            case(old'"items": [{"const": 1}], "additionalItems": {"const": 2}', '[1, 2]', '[2]', '[1, 1]')
+            case(old'"items": {}, "additionalItems": false, "prefixItems": [false]', '[1]')
+            case(old'"dependencies": {"a": ["b"], "c": {"required": ["d"]}, "b": []}', '{"a": 1, "b": 1}', '{"a": 1}', '{"c": 1}')
+            case(old'"$ref": "#small", "minimum": 9, "definitions": {"a": {"$id": "#small", "maximum": 1}}', '1', '9')
+            says(old'"items": [{"minimum": 1}]', '[0]', '/0 must be at least 1 (rule #/items/0/minimum)')
+            invalid(old'"additionalItems": 1', '#/additionalItems must be') invalid('{"items": [{}]}', '#/items must be')
+            """#)
+    }
+
     @Test func objectsAndArrays() throws {
         try run(
             #"""
@@ -138,7 +151,7 @@ import Testing
             local check = json.schema({ ['$schema'] = 'plain', minimum = 5, items = false }, { schemas = schemas })
             eq(check('1'), nil) eq(check('[1]'), '/0 is not allowed (rule #/items)')
             invalid({ ['$schema'] = 'exotic' }, '#/$schema requires the unsupported vocabulary x', { schemas = schemas })
-            invalid({ ['$schema'] = 'http://json-schema.org/draft-07/schema#' }, '#/$schema must be https://json-schema.org/')
+            invalid({ ['$schema'] = 'http://json-schema.org/draft-04/schema#' }, '#/$schema must be https://json-schema.org/')
             """#)
     }
 

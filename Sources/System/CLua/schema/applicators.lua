@@ -118,6 +118,26 @@ keyword({ name = "dependentSchemas", kind = "object", holds = "map", in_place = 
   end
 end)
 
+-- Each entry is a schema, or the names of further required properties.
+keyword({ name = "dependencies", vocabulary = "draft07", kind = "object", holds = "map", in_place = true },
+  function(dependents, node, schema)
+    local names = values.names(schema.dependencies)
+    local function check(name, object, seen, scope)
+      if dependents[name] then return apply(dependents[name], object, seen, scope) end
+      for _, required in ipairs(schema.dependencies[name]) do
+        if object[required] == nil then
+          return below(failure(node, "dependencies/" .. values.escaped(name), "is missing"), required)
+        end
+      end
+    end
+    return function(object, seen, scope)
+      for _, name in ipairs(names) do
+        local failed = object[name] ~= nil and check(name, object, seen, scope)
+        if failed then return failed end
+      end
+    end
+  end)
+
 -- ---- objects ----
 
 -- A step that calls check(name, item, seen, scope) for the properties. Of several failures it reports the one with the
@@ -194,23 +214,33 @@ local function apply_to_item(node, array, index, seen, scope)
   return failed and below(failed, index - 1)
 end
 
-keyword({ name = "prefixItems", kind = "array", holds = "list" }, function(list)
+local function first_items(list)
   return function(array, seen, scope)
     for i = 1, math.min(#list, #array) do
       local failed = apply_to_item(list[i], array, i, seen, scope)
       if failed then return failed end
     end
   end
-end)
+end
 
-keyword({ name = "items", kind = "array", holds = "schema" }, function(items, node)
-  local first = #(node.children.prefixItems or {}) + 1
+local function items_from(first, items)
   return function(array, seen, scope)
     for i = first, #array do
       local failed = apply_to_item(items, array, i, seen, scope)
       if failed then return failed end
     end
   end
+end
+
+keyword({ name = "prefixItems", kind = "array", holds = "list" }, first_items)
+
+keyword({ name = "items", kind = "array", holds = "schema" }, function(items, node, schema)
+  if json.is_array(schema.items) then return first_items(items) end
+  return items_from(#(node.children.prefixItems or {}) + 1, items)
+end)
+
+keyword({ name = "additionalItems", vocabulary = "draft07", kind = "array", holds = "schema" }, function(rest, _, schema)
+  if json.is_array(schema.items) then return items_from(#schema.items + 1, rest) end
 end)
 
 keyword({ name = "contains", kind = "array", holds = "schema" }, function(wanted, node, schema)

@@ -4,14 +4,20 @@
 -- A resource is a document, or a subschema with an `$id`: { uri, location, schema, vocabularies, anchors,
 -- dynamic_anchors }. References are resolved against its URI, and their fragments inside it.
 local modules = ...
-local values, evaluation, uri, metaschema = modules.values, modules.evaluation, modules.uri, modules.metaschema
+local values, evaluation, uri, metaschemas = modules.values, modules.evaluation, modules.uri, modules.metaschema
 
-local DIALECT = metaschema["$id"]
+local DIALECT, DRAFT_07 = metaschemas.current["$id"], metaschemas.draft07["$id"]
+-- Many schemas name draft-07 with https.
+local METASCHEMAS = {
+  [DIALECT] = metaschemas.current, [DRAFT_07] = metaschemas.draft07, ["https" .. DRAFT_07:sub(5)] = metaschemas.draft07,
+}
 local VOCABULARY_PREFIX = "https://json-schema.org/draft/2020-12/vocab/"
 local VOCABULARIES = {
   core = true, applicator = true, unevaluated = true, validation = true, content = true,
   ["meta-data"] = true, ["format-annotation"] = true,
 }
+-- Draft-07 has no vocabularies. `draft07` stands for the keywords that 2020-12 has replaced.
+local DRAFT_07_VOCABULARIES = { core = true, applicator = true, validation = true, draft07 = true }
 -- Subschemas and references in a row that apply to the same value.
 local MAX_CHAIN = 128
 
@@ -29,13 +35,31 @@ local function invalid(location, text) values.abort(location:gsub("[^/]+", value
 local Compiler = {}
 Compiler.__index = Compiler
 
--- The compiled metaschema.
-local metaschema_node
+local compile
+-- The metaschemas that have been compiled.
+local metaschema_nodes = {}
 
-local function check_form(schema, location)
-  if schema == metaschema then return end
-  local failure = evaluation.apply(metaschema_node, schema, nil, evaluation.enter(nil, metaschema_node.resource))
+local function check_form(schema, location, vocabularies)
+  if schema == metaschemas.current or schema == metaschemas.draft07 then return end
+  local metaschema = vocabularies.draft07 and metaschemas.draft07 or metaschemas.current
+  local node = metaschema_nodes[metaschema] or compile(metaschema)
+  metaschema_nodes[metaschema] = node
+  local failure = evaluation.apply(node, schema, nil, evaluation.enter(nil, node.resource))
   if failure then invalid(location .. evaluation.path(failure), failure.text) end
+end
+
+-- The keywords of a schema that count in its dialect. In draft-07, `$ref` hides its siblings, and the fragment of `$id`
+-- is an anchor.
+local function effective_keywords(schema, vocabularies)
+  if not vocabularies.draft07 then return schema end
+  if schema["$ref"] then return { ["$ref"] = schema["$ref"], definitions = schema.definitions } end
+  local keywords = {}
+  for name, argument in next, schema do
+    if metaschemas.draft07.properties[name] then keywords[name] = argument end
+  end
+  local id = schema["$id"]
+  if id then keywords["$id"], keywords["$anchor"] = id:match("^[^#]+"), id:match("#([^/].*)") end
+  return keywords
 end
 
 -- ---- resources ----
@@ -44,9 +68,12 @@ end
 function Compiler:vocabularies(name, location)
   local dialect = uri.resolve("", name)
   if dialect == DIALECT then return VOCABULARIES end
+  if METASCHEMAS[dialect] then return DRAFT_07_VOCABULARIES end
   local document = self.find(dialect)
-  if type(document) ~= "table" then invalid(location, "must be " .. DIALECT .. ", or one of the given schemas") end
-  check_form(document, dialect .. "#")
+  if type(document) ~= "table" then
+    invalid(location, "must be " .. DIALECT .. ", " .. DRAFT_07 .. "#, or one of the given schemas")
+  end
+  check_form(document, dialect .. "#", VOCABULARIES)
   if not document["$vocabulary"] then return VOCABULARIES end
   local vocabularies = { core = true }
   for _, vocabulary in ipairs(values.names(document["$vocabulary"])) do
@@ -63,20 +90,25 @@ end
 -- `outer` is the enclosing resource. For a document it has only `uri` and `vocabularies`.
 function Compiler:add_resource(schema, location, outer)
   local keywords = type(schema) == "table" and schema or {}
+  local vocabularies = outer.vocabularies
+  if type(keywords["$schema"]) == "string" then
+    vocabularies = self:vocabularies(keywords["$schema"], location .. "/$schema")
+  end
+  -- The check of a document covers its parts in the same dialect.
+  if not outer.schema or vocabularies ~= outer.vocabularies then check_form(schema, location, vocabularies) end
   local resource = {
     uri = uri.resolve(outer.uri, keywords["$id"] or ""), location = location, schema = schema,
-    vocabularies = outer.vocabularies, anchors = {}, dynamic_anchors = {},
+    vocabularies = vocabularies, anchors = {}, dynamic_anchors = {},
   }
-  if keywords["$schema"] then resource.vocabularies = self:vocabularies(keywords["$schema"], location .. "/$schema") end
   if self.resources[resource.uri] then invalid(location .. "/$id", "is the id of another schema") end
   self.resources[resource.uri] = resource
   return resource
 end
 
-function Compiler:add_document(schema, name)
+-- A document without `$schema` has the given vocabularies.
+function Compiler:add_document(schema, name, vocabularies)
   local location = name .. "#"
-  check_form(schema, location)
-  local resource = self:add_resource(schema, location, { uri = name, vocabularies = VOCABULARIES })
+  local resource = self:add_resource(schema, location, { uri = name, vocabularies = vocabularies })
   self.resources[name] = resource
   return self:node(schema, location, resource)
 end
@@ -108,13 +140,14 @@ function Compiler:children(keyword, argument, node)
     if keyword.in_place then self:add_edge(node, built) end
     return built
   end
-  if keyword.holds == "schema" then return child(argument, "") end
+  -- In draft-07, `items` can also be a list, and `dependencies` can have arrays of names.
+  if keyword.holds == "schema" and not json.is_array(argument) then return child(argument, "") end
   local children = {}
-  if keyword.holds == "list" then
+  if keyword.holds ~= "map" then
     for i, schema in ipairs(argument) do children[i] = child(schema, "/" .. i - 1) end
   else
     for _, name in ipairs(values.names(argument)) do
-      children[name] = child(argument[name], "/" .. values.escaped(name))
+      if not json.is_array(argument[name]) then children[name] = child(argument[name], "/" .. values.escaped(name)) end
     end
   end
   return children
@@ -147,12 +180,14 @@ function Compiler:node(schema, location, resource)
   if schema == false then
     node[1] = function() return evaluation.failure(node, nil, "is not allowed") end
   elseif schema ~= true then
-    if schema["$id"] and location ~= resource.location then
+    local keywords = effective_keywords(schema, resource.vocabularies)
+    if keywords["$id"] and location ~= resource.location then
       node.resource, node.has_id = self:add_resource(schema, location, resource), true
+      keywords = effective_keywords(schema, node.resource.vocabularies)
     end
-    if schema["$anchor"] then add_anchor(node, "$anchor", schema["$anchor"]) end
-    if schema["$dynamicAnchor"] then add_anchor(node, "$dynamicAnchor", schema["$dynamicAnchor"]) end
-    self:add_steps(node, schema)
+    if keywords["$anchor"] then add_anchor(node, "$anchor", keywords["$anchor"]) end
+    if keywords["$dynamicAnchor"] then add_anchor(node, "$dynamicAnchor", keywords["$dynamicAnchor"]) end
+    self:add_steps(node, keywords)
   end
   return node
 end
@@ -185,7 +220,7 @@ function Compiler:target(resource, fragment)
   -- The pointer leads below an unknown keyword, as in "#/components/schemas/user".
   local schema = values.at(resource.schema, fragment)
   if schema == nil then return nil end
-  check_form(schema, location)
+  check_form(schema, location, resource.vocabularies)
   return self:node(schema, location, resource)
 end
 
@@ -212,8 +247,9 @@ function Compiler:link_all()
       local name = references[loaded].uri
       if not self.resources[name] then
         local document = self.find(name)
-        if document == nil and name == DIALECT then document = metaschema end
-        if document ~= nil then self:add_document(document, name) end
+        local is_draft07 = document ~= nil and references[loaded].node.resource.vocabularies.draft07
+        if document == nil then document = METASCHEMAS[name] end
+        if document ~= nil then self:add_document(document, name, is_draft07 and DRAFT_07_VOCABULARIES or VOCABULARIES) end
       end
     end
     self:link(reference)
@@ -235,15 +271,13 @@ function Compiler:check_loops()
 end
 
 -- Returns the node of a decoded schema. `find(uri)` returns another decoded schema, or nil.
-local function compile(schema, find)
+function compile(schema, find)
   local compiler = setmetatable(
     { find = find, resources = {}, nodes = {}, references = {}, expressions = {}, edges = {}, sources = {} }, Compiler)
-  local root = compiler:add_document(schema, "")
+  local root = compiler:add_document(schema, "", VOCABULARIES)
   compiler:link_all()
   compiler:check_loops()
   return root
 end
-
-metaschema_node = compile(metaschema)
 
 return compile
