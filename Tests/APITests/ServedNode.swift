@@ -63,7 +63,7 @@ final class ServedNode {
                 version = "1.0.0"
                 api = "1"
                 hooks = [\(hooks)]
-                capabilities = ["file.append", "kv.read"]
+                capabilities = ["file.append", "kv.read", "store"]
                 \(more)
                 """
             let pluginDirectory = URL(fileURLWithPath: directory + "/plugins/test")

@@ -39,6 +39,7 @@ enum StoreFunctions {
                 throw HostError("the stored value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum
+            context.scope.notes.hasCounted = true
             call.push(sum)
         }
     }
@@ -58,6 +59,7 @@ enum StoreFunctions {
             Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members,
             counts: !context.scope.isDryRun, environment.clock)
         context.scope.sum = isWithin ? 1 : 0
+        context.scope.notes.hasCounted = true
         call.push(isWithin)
     }
 }

@@ -217,6 +217,13 @@ final class AccessControl {
         return .success(user)
     }
 
+    /// Whether the call has a valid token of the cluster's users, as opposed to one that a plugin must check.
+    func hasClusterToken(_ call: ServerCall) -> Bool {
+        guard isAuthEnabled, let token = Self.token(call) else { return false }
+        return byToken[token] != nil || node.tokens.user(of: token, now: Instant(call.loop.now)) != nil
+            || signer?.verify(token) != nil
+    }
+
     /// Without a token, the connection identifies the user.
     private func certified(_ call: ServerCall) -> Result<SignedInUser, RPCStatus> {
         guard let name = call.connectionUser else { return .failure(RPCStatus(ApplyError.userNameEmpty)) }

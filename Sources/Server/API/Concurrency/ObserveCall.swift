@@ -4,12 +4,13 @@
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 
 /// One Observe call.
-final class ObserveCall: CallHandler, RangeSubscriber {
+final class ObserveCall: CallHandler, RangeSubscriber, ReviewedStream {
     private let queues: ConcurrencyContext
     private var context: LoopContext { queues.context }
     private let call: ServerCall
@@ -94,6 +95,7 @@ final class ObserveCall: CallHandler, RangeSubscriber {
         self.range = range
         heldKeyBytes = range.count + 2 * (key.count + end.count)
         if let status = queues.subscribers.add(self, key: key, rangeEnd: end) { return call.finish(status) }
+        queues.path.accessReview?.add(self, call, admittedAs: caller)
         read()
     }
 
@@ -153,6 +155,14 @@ final class ObserveCall: CallHandler, RangeSubscriber {
         }
     }
 
+    func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
+        range?.withUnsafeBytes { bytes in
+            guard let range = try? RangeRequestView(bytes) else { return }
+            let watch = PluginOp(kind: .watch, key: range.key.array, rangeEnd: range.rangeEnd.array)
+            if let status = access.rejection(of: PluginRequest(rpc: .watch, ops: [watch])) { call.finish(status) }
+        }
+    }
+
     func eventsLost() {
         if isReading { missedRevision = .max } else { read() }
     }
@@ -191,6 +201,7 @@ final class ObserveCall: CallHandler, RangeSubscriber {
         isClosed = true
         range = nil
         queues.subscribers.remove(self)
+        queues.path.accessReview?.remove(call)
         completed(call.code == .ok ? .abandoned : call.status)
     }
 

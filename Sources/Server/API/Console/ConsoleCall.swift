@@ -1,11 +1,12 @@
 // moonraftpb.Console: what the console shows beyond etcd's API.
 
 import MoonraftBase
+import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 
 /// One console call. Like every request, it is authorized by users and roles, then by the plugins.
-final class ConsoleCall: CallHandler {
+final class ConsoleCall: CallHandler, ReviewedStream {
     private let path: RequestPath
     /// Nil while the console is switched off.
     private let feed: ConsoleFeed?
@@ -14,8 +15,6 @@ final class ConsoleCall: CallHandler {
     private var isClosed = false
     private var viewer: ConsoleFeed.ViewerID?
     private var caller: Caller?
-    /// The generation of the plugins that admitted the caller.
-    private var generation: UInt64?
 
     init(_ path: RequestPath, _ feed: ConsoleFeed?, _ method: Method) {
         self.path = path
@@ -33,7 +32,7 @@ final class ConsoleCall: CallHandler {
             if let rejection { return request.rejectStream(rejection) }
             request.trail?.completed(.ok)
             caller = request.caller
-            generation = path.gate?.generation
+            path.accessReview?.add(self, call, admittedAs: caller)
             follow(feed, call)
         }
     }
@@ -57,21 +56,26 @@ final class ConsoleCall: CallHandler {
             guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
             let denial = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))
             if let denial { return call.finish(denial) }
-        } else if method == .consoleActivity, let gate = path.gate {
-            gate.refreshIfReloaded()
-            if gate.generation != generation, let rejection = path.administratorRejection(call) {
-                return call.finish(rejection)
-            }
-            generation = gate.generation
         }
         // A browser that does not read misses messages. The next one has the current state.
         if call.isWritable { call.send(message) }
+    }
+
+    func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
+        var status = access.rejection(of: PluginRequest(rpc: .status))
+        if status == nil, let user = try? access.get().user {
+            status = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))
+        } else if status == nil, method == .consoleActivity {
+            status = path.administratorRejection(call, isOnlyAsking: true)
+        }
+        if let status { call.finish(status) }
     }
 
     func draining(_ call: ServerCall) { call.finish(.serverStopped) }
 
     func closed(_ call: ServerCall) {
         isClosed = true
+        path.accessReview?.remove(call)
         if let viewer { feed?.leave(viewer) }
         viewer = nil
     }

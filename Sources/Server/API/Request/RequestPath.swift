@@ -13,6 +13,8 @@ final class RequestPath {
     let access: AccessControl
     /// Nil without plugins.
     let gate: PolicyGate?
+    /// Nil without plugins.
+    let accessReview: AccessReview?
     let leaderWatch: LeaderWatch
     private let classifier: RequestClassifier
     /// Nil if tracing is off.
@@ -27,6 +29,7 @@ final class RequestPath {
         access = AccessControl(context.node, context.options) { call, isCurrent in
             gate?.userName(call, isCurrent: isCurrent) ?? ""
         }
+        accessReview = gate.map { [access] in AccessReview($0, access) }
         leaderWatch = LeaderWatch(context)
         sampler = context.options.traces?.sampler
         classifier = RequestClassifier(prefixWeights: context.options.prefixWeights)

@@ -3,6 +3,7 @@
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -147,6 +148,7 @@ final class WatchStream: CallHandler, WatcherStream {
                 : request.startRevision)
         watchers[id] = watcher
         _ = call.proveIdentity()
+        path.accessReview?.add(self, call, admittedAs: caller)
         respond(revision: current) { writer in
             writer.int64(2, id)
             writer.bool(3, true)
@@ -365,6 +367,7 @@ final class WatchStream: CallHandler, WatcherStream {
         endedIDs = []
         stalledWatchers = []
         hub.streamClosed()
+        path.accessReview?.remove(call)
     }
 
     private func respond(revision: Int64, _ body: (inout ByteWriter) -> Void) {
@@ -373,5 +376,39 @@ final class WatchStream: CallHandler, WatcherStream {
         body(&writer)
         if isInsideResponse { return deferredMessages.append(writer.bytes) }
         writer.bytes.withUnsafeBytes { call.send($0) }
+    }
+}
+
+extension WatchStream: ReviewedStream {
+    /// Other clients get their turn after the hooks have seen this many watchers.
+    private static let watchersPerReviewStep = 64
+
+    func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
+        switch access {
+        case .failure(let status): endAccess(status)
+        case .success(let access):
+            let all = Array(watchers.values)
+            for start in stride(from: 0, to: all.count, by: Self.watchersPerReviewStep) {
+                call.schedule { [self] in
+                    for watcher in all[start...].prefix(Self.watchersPerReviewStep) { review(watcher, access) }
+                }
+            }
+        }
+    }
+
+    private func review(_ watcher: Watcher, _ access: CurrentAccess) {
+        guard call.isOpen, let range = hub.group(of: watcher) else { return }
+        var op = PluginOp(kind: .watch, key: range.key.array, rangeEnd: range.rangeEnd.array)
+        op.revision = watcher.requestedRevision
+        op.previousKV = watcher.variant.withPrevious
+        guard let status = access.rejection(of: PluginRequest(rpc: .watch, ops: [op])) else { return }
+        guard status == .permissionDenied else { return endAccess(status) }
+        rejected(watcher, key: op.key, rangeEnd: op.rangeEnd, status)
+    }
+
+    /// etcd's clients for Go and Java give up a watch after UNAUTHENTICATED. After UNAVAILABLE they open a new stream, for
+    /// which they log in again, and resume.
+    private func endAccess(_ status: RPCStatus) {
+        call.finish(status == .invalidToken ? RPCStatus(.unavailable, status.message) : status)
     }
 }
