@@ -9,6 +9,7 @@ from google.protobuf import json_format
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
 from harness import ROOT, SERVER_BINARY, Server, eventually, run
+from plugin_files import write_printed_files
 from receivers import Webhook
 from remote_sinks import started
 
@@ -17,10 +18,7 @@ pytestmark = pytest.mark.moonraft
 
 def install_example(directory, url):
     """Writes the files of docs/plugins/formats.md as printed."""
-    page = (ROOT / "docs/plugins/formats.md").read_text().replace("https://logs.example.com/ingest", url)
-    for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", page, re.M | re.S):
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(body)
+    write_printed_files("docs/plugins/formats.md", directory, {"https://logs.example.com/ingest": url})
 
 
 def test_the_example_passes_its_test(tmp_path):

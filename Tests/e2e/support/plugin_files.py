@@ -1,6 +1,7 @@
 """Writes plugins and their bindings for a member."""
 
 import json
+import re
 import shutil
 import signal
 
@@ -11,6 +12,16 @@ def without_tests(name, directory):
     """Copies a bundled plugin without its tests, which would run at a push, and on every member at an activation."""
     return shutil.copytree(ROOT / "plugins" / name, directory / "bundled" / name, ignore=shutil.ignore_patterns("*_test.lua"),
                            dirs_exist_ok=True)
+
+
+def write_printed_files(page, directory, replacements=None):
+    """Writes each block of a page that names its file in its first line."""
+    text = (ROOT / page).read_text()
+    for old, new in (replacements or {}).items():
+        text = text.replace(old, new)
+    for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", text, re.M | re.S):
+        (directory / path).parent.mkdir(parents=True, exist_ok=True)
+        (directory / path).write_text(body)
 
 
 def replace(path, text):
