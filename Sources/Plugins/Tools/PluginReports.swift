@@ -59,6 +59,7 @@ package enum PluginReports {
         if !manifest.writes.isEmpty {
             lines.append("  writes        \(list(manifest.writes.map { HookScope.shown($0).quotedForJSON }))")
         }
+        lines += manifest.derived.map { "  derives       \($0.prefix) from \(list($0.sources.map(\.description)))" }
         lines += manifest.scriptDescriptions.map {
             "  \($0.kind)\(String(repeating: " ", count: 14 - $0.kind.count))\($0.text)"
         }

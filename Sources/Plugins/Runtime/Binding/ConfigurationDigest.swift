@@ -16,6 +16,11 @@ struct ConfigurationDigest: Sendable {
         secrets = Self.text(parts.secrets.digest, bytes: 2)
     }
 
+    /// Identifies what this code does with this configuration.
+    func fingerprint(withCode packages: [PluginPackage]) -> String {
+        Self.short(packages.map(\.digest).joined() + values) + secrets
+    }
+
     static func short(_ text: String) -> String {
         Self.text(HashFunction.sha256.hash(Array(text.utf8)), bytes: 8)
     }

@@ -9,8 +9,8 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// Unchecked: `hooks`, `recordPlan`, `recordLevels` and `differences` change only while the set is checked, before other
-/// threads see the object. Everything else is immutable or locked.
+/// Unchecked: `hooks`, `recordPlan`, `recordLevels`, `differences` and `derivedInSet` change only while the set is
+/// checked, before other threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     private let owner = ThreadOwner()
     package let id: String
@@ -27,6 +27,10 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// Where a shadow has differed since it or its plugin last changed.
     package private(set) var differences = ShadowDifferences()
     package let match: PluginMatch
+    /// The prefixes that it derives from others, in whatever mode it is.
+    package let derived: [DerivedPrefix]
+    /// The derived prefixes of its whole set with the ids of their plugins, for `kv.state`.
+    private(set) var derivedInSet: [(plugin: String, derived: DerivedPrefix)] = []
     package let instructions: UInt64
     package let nanoseconds: UInt64
     package let memory: Int
@@ -67,6 +71,8 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let readsStore: Bool
     /// Names it in the operations that it adds. A shadow has the name of its plugin, so equal writes compare as equal.
     let author: PluginAuthor
+    /// The prefixes below which it may add writes, including the derived ones.
+    package var writes: [[UInt8]] { author.prefixes }
     /// The hooks that read at one revision and through pending writes, and whose reads are checked if they decide.
     let trackedHooks: HookSet
     /// The timers that run, by name.
@@ -80,7 +86,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// Whether its `admit_mutate` hook sees the keys that the member deletes by itself. Only a plugin that writes can do
     /// anything about them, and they have no caller that a binding could match.
     var subscribesToEnds: Bool {
-        hooks.contains(.admitMutate) && !manifest.writes.isEmpty && admissionRPCs.contains(.leaseExpire)
+        hooks.contains(.admitMutate) && !writes.isEmpty && admissionRPCs.contains(.leaseExpire)
             && match.users == nil && match.roles == nil
     }
 
@@ -112,9 +118,26 @@ package final class LoadedPlugin: @unchecked Sendable {
         mode = binding.mode
         order = binding.order ?? manifest.priority
         shadowOf = binding.shadowOf
-        match = manifest.match.overridden(by: binding.match)
+        do {
+            var values = ConfigValues(
+                directory: environment.configurationDirectory, isOnMember: environment.isOnMember,
+                isConfined: binding.isShared)
+            let config = try ConfigSchema.read(
+                fields: manifest.config, reader: binding.config.map { TOMLReader($0, path: "plugin.config") },
+                location: binding.config?.location ?? binding.location, into: &values)
+            configuration = LuaEncoder.encode(config)
+            configurationDigest = ConfigurationDigest(config, values)
+            secrets = values.secrets
+            placeholders = values.placeholders
+            files = values.files
+            let fingerprint = configurationDigest.fingerprint(withCode: [package] + libraries.map(\.package))
+            derived = try DerivedPrefix.all(of: binding, manifest, configuration: config, fingerprint: fingerprint)
+        } catch {
+            throw PluginError(error)
+        }
+        match = manifest.match.overridden(by: binding.match).including(derived.flatMap(\.sources))
         readsStore = manifest.capabilities.contains(.kvRead)
-        author = PluginAuthor(id: binding.shadowOf ?? binding.id, prefixes: manifest.writes)
+        author = PluginAuthor(id: binding.shadowOf ?? binding.id, prefixes: manifest.writes + derived.map(\.prefix))
         trackedHooks = mode != .enforce && mode != .shadow ? [] : manifest.tracksReads ? .tracking : .scripts
         prefixes = (match.prefixes ?? []).contains([]) ? [] : match.prefixes ?? []
         authzRPCs = (match.rpcs ?? .all).withRevocations.withScripts.intersection(.authorizable)
@@ -136,18 +159,6 @@ package final class LoadedPlugin: @unchecked Sendable {
             memory = budget.memory ?? limits.defaultMemory
             try Self.checkBudget(
                 of: binding, instructions: instructions, nanoseconds: nanoseconds, memory: memory, limits)
-            var values = ConfigValues(
-                directory: environment.configurationDirectory, isOnMember: environment.isOnMember,
-                isConfined: binding.isShared)
-            let location = binding.config?.location ?? binding.location
-            let config = try ConfigSchema.read(
-                fields: manifest.config, reader: binding.config.map { TOMLReader($0, path: "plugin.config") },
-                location: location, into: &values)
-            configuration = LuaEncoder.encode(config)
-            configurationDigest = ConfigurationDigest(config, values)
-            secrets = values.secrets
-            placeholders = values.placeholders
-            files = values.files
         } catch {
             throw PluginError(error)
         }
@@ -247,6 +258,14 @@ package final class LoadedPlugin: @unchecked Sendable {
     func skip(_ skipped: HookSet) {
         owner.assertCurrent()
         hooks.subtract(skipped)
+    }
+
+    /// Learns what the plugins of its set derive. Only the check of a set may call this.
+    func findDerivedPrefixes(among plugins: [LoadedPlugin]) {
+        owner.assertCurrent()
+        derivedInSet = plugins.filter { $0.shadowOf == nil && $0.mode != .off }.flatMap { plugin in
+            plugin.derived.map { (plugin.id, $0) }
+        }
     }
 
     /// Continues the comparison of an unchanged shadow. Only the check of a set may call this.

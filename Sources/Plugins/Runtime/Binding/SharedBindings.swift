@@ -71,10 +71,11 @@ package struct SharedBindings: Sendable {
     package var keySubscriptions: [KeySubscription] {
         bindings.filter { $0.mode == .enforce }.compactMap { binding in
             guard let manifest = packages[binding.name].flatMap({ try? PluginManifest($0) }),
-                manifest.hooks.contains(.admitMutate), !manifest.writes.isEmpty
+                manifest.hooks.contains(.admitMutate), manifest.capabilities.contains(.kvWrite)
             else { return nil }
-            return KeySubscription(
-                plugin: binding.id, prefixes: manifest.match.overridden(by: binding.match).prefixes ?? [])
+            // Sources can come from the configuration, which this member may be unable to read.
+            let prefixes = manifest.derived.isEmpty ? manifest.match.overridden(by: binding.match).prefixes : nil
+            return KeySubscription(plugin: binding.id, prefixes: prefixes ?? [])
         }
     }
 }

@@ -15,7 +15,7 @@ package enum HostFunction: Int32, CaseIterable {
     case storeGet, storeSet, storeDelete, storeIncrement
     case limitTake
     case metricIncrement, metricSet, metricObserve, metricFromRecords
-    case kvGet, kvRange, kvPairs, kvCount, kvStats, kvFirst, kvAge, kvRevision, kvPut, kvDelete
+    case kvGet, kvRange, kvPairs, kvCount, kvStats, kvFirst, kvAge, kvRevision, kvState, kvPut, kvDelete
     case leaseGet
     case jobReport
     case stateGet, stateSet, stateIncrement
@@ -45,7 +45,7 @@ package enum HostFunction: Int32, CaseIterable {
     var footprint: Footprint {
         switch self {
         case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet, .kvPairs,
-            .opDeleted, .opPrevious:
+            .opDeleted, .opPrevious, .kvState:
             .readsStore
         case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
             .metricSet, .metricObserve, .logDebug, .logInfo, .logWarn, .logError:
@@ -310,6 +310,10 @@ extension HostFunction {
         case .kvRevision:
             Definition(
                 "kv", "revision", .reading, [], returns: ["integer"], needs: .kvRead, "Revision of the store.")
+        case .kvState:
+            Definition(
+                "kv", "state", .reading, [.init("prefix", "string")], returns: ["\"building\"|\"ready\"|\"stale\"|nil"],
+                needs: .kvRead, "The state of a derived prefix; nil if no plugin derives it.")
         case .kvPut:
             Definition(
                 "kv", "put", .writing, Self.putParameters, needs: .kvWrite,

@@ -105,7 +105,7 @@ final class HostFunctions {
         case .storeGet, .storeSet, .storeDelete, .storeIncrement: try StoreFunctions.store(function, call, context)
         case .limitTake: try StoreFunctions.take(call, context)
         case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .kvPairs, .opWillRun, .opDeleted,
-            .opPrevious:
+            .opPrevious, .kvState:
             try ReadFunctions.run(function, call, context)
         case .jobReport: try JobFunctions.report(call, context)
         case .leaseGet: try LeaseFunctions.get(call, context)

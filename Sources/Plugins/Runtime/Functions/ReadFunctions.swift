@@ -41,6 +41,11 @@ enum ReadFunctions {
         }
         switch function {
         case .kvRevision: return { call.push($0.revision) }
+        case .kvState:
+            let prefix = try call.array(0, "prefix")
+            guard let (plugin, derived) = context.plugin.derivedInSet.first(where: { $0.derived.prefix == prefix })
+            else { return { _ in call.pushNil() } }
+            return { call.push($0.store.state(of: derived, plugin: plugin).rawValue) }
         case .opWillRun:
             let path = context.scope.request.ops[try RequestFunctions.position(call, context.scope)].path
             return { store throws(TrackedStore.Failure) in call.push(try store.runs(path)) }

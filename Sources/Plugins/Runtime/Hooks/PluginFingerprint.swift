@@ -38,7 +38,7 @@ extension PluginSet {
 extension LoadedPlugin {
     /// Everything that influences whom its `authn` hook accepts.
     var loginFingerprint: String {
-        ConfigurationDigest.short(codeDigests.joined() + configurationDigest.values) + configurationDigest.secrets
+        configurationDigest.fingerprint(withCode: [package] + libraries.map(\.package))
     }
 
     /// Everything that influences the decisions of this binding.

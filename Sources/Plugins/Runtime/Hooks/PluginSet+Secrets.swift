@@ -20,8 +20,6 @@ extension PluginSet {
     private func mayTakeSecret(callOf key: [UInt8]) -> Bool {
         let name = String(decoding: key.dropFirst(ScriptCall.keyPrefix.count), as: UTF8.self)
         guard let plugin = self[ScriptCall(procedure: name, arguments: []).plugin] else { return true }
-        return plugin.manifest.writes.contains { written in
-            environment.secrets.prefixes.contains { $0.starts(with: written) || written.starts(with: $0) }
-        }
+        return KeyMatch.firstPrefix(of: plugin.writes, overlapping: environment.secrets.prefixes) != nil
     }
 }

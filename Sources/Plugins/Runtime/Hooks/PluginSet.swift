@@ -103,7 +103,10 @@ package final class PluginSet: Sendable {
         let ownPlugins = plugins.filter { !$0.binding.isShared }
         plugins = try Self.withoutMovedBindings(plugins)
         try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
-        for plugin in plugins { try PluginCheck.run(plugin) }
+        for plugin in plugins {
+            plugin.findDerivedPrefixes(among: plugins)
+            try PluginCheck.run(plugin)
+        }
         try environment.checkAuditRule(plugins)
         try Self.checkShadows(plugins, previous: previous?.plugins ?? [])
         self.init(plugins: plugins, own: ownPlugins, environment: environment, shared: shared)

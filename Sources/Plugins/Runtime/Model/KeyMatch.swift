@@ -17,4 +17,8 @@ package enum KeyMatch {
         return bound == [0] || !bound.lexicographicallyPrecedes(rangeEnd)
     }
 
+    /// The first of these prefixes that has keys in common with one of the others.
+    static func firstPrefix(of prefixes: [[UInt8]], overlapping others: [[UInt8]]) -> [UInt8]? {
+        prefixes.first { prefix in others.contains { $0.starts(with: prefix) || prefix.starts(with: $0) } }
+    }
 }

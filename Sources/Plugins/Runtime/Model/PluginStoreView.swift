@@ -48,12 +48,15 @@ package protocol PluginStoreView: AnyObject {
     func written(_ revision: Int64) -> (after: Double?, before: Double)
     /// A lease, if it is known without asking the leader.
     func lease(_ id: Int64) -> PluginLease.Lookup
+    /// The state of a prefix that the binding with this id derives.
+    func state(of derived: DerivedPrefix, plugin: String) -> DerivedState
     /// Whether a read since the last call has needed a damaged record. Its result is then incomplete.
     func takeDamage() -> Bool
 }
 
 extension PluginStoreView {
     package func takeDamage() -> Bool { false }
+    package func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { .stale }
 }
 
 /// Orders of pairs other than by key.

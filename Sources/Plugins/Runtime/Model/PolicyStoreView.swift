@@ -106,6 +106,8 @@ package class PolicyStoreView: PluginStoreView {
     /// Only the leader knows the remaining time.
     package func lease(_ id: Int64) -> PluginLease.Lookup { .unknown }
 
+    package func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { .ready }
+
     private func read(
         _ key: [UInt8], _ rangeEnd: [UInt8], into writer: inout ByteWriter,
         _ adjust: (inout RangeQuery) -> Void

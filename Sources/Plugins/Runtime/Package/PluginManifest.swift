@@ -4,7 +4,7 @@ import MoonraftText
 /// A group of host functions that a plugin only gets if its manifest lists it.
 package enum PluginCapability: String, CaseIterable, Sendable {
     case kvRead = "kv.read"
-    /// Follows from `writes`.
+    /// Follows from `writes` or `derived`.
     case kvWrite = "kv.write"
     case metrics
     case fileAppend = "file.append"
@@ -43,8 +43,9 @@ package struct PluginManifest: Sendable {
     package let failure: [PluginHook: FailurePolicy]
     package let config: [(name: String, schema: ConfigSchema)]
     package let metrics: [MetricDeclaration]
-    /// The prefixes below which the plugin may add writes.
+    /// The prefixes below which the plugin may add writes, besides the derived ones.
     package let writes: [[UInt8]]
+    package let derived: [DerivedDeclaration]
     /// Whether the reads of its admission hooks must still hold at apply. Those of procedures, timers and jobs always must.
     package let tracksReads: Bool
     package let procedures: [String]
@@ -86,7 +87,7 @@ package struct PluginManifest: Sendable {
         try reader.allow([
             "name", "version", "api", "summary", "entry", "hooks", "capabilities", "priority", "critical", "match",
             "budget", "failure", "config", "metrics", "writes", "reads", "procedures", "timers", "jobs", "library",
-            "requires",
+            "requires", "derived",
         ])
         name = try reader.requiredString("name")
         guard name == package.name else {
@@ -122,25 +123,32 @@ package struct PluginManifest: Sendable {
         ]
         hooks = isLibrary ? [] : try Self.hooks(reader, besides: scripts)
         writes = try reader.strings("writes")?.map { Array($0.text.utf8) } ?? []
+        config = try Self.entries(reader, "config") { name, table throws(ConfigurationError) in
+            (name, try ConfigSchema.parse(table))
+        }
+        derived = try DerivedDeclaration.all(in: reader, jobs: Array(jobs.keys), config: config)
+        let addsWrites = writes.count + derived.count > 0
         let listed = try Self.capabilities(reader)
-        if writes.isEmpty && listed.contains(.kvWrite) {
+        if !addsWrites && listed.contains(.kvWrite) {
             throw reader.error("capabilities", "\"kv.write\" needs writes, the prefixes that the plugin may write")
         }
-        capabilities = writes.isEmpty ? listed : listed.union([.kvWrite])
+        capabilities = addsWrites ? listed.union([.kvWrite]) : listed
         switch try reader.string("reads") {
-        case nil: tracksReads = !writes.isEmpty
+        case nil: tracksReads = addsWrites
         case "tracked"?: tracksReads = true
         case "untracked"?: tracksReads = false
         case let other?: throw reader.error("reads", "expected \"tracked\" or \"untracked\", found \"\(other)\"")
+        }
+        let hasMutatingHook = hooks.contains(.admitMutate)
+        let followsWrites = tracksReads && hasMutatingHook
+        if !derived.isEmpty, !followsWrites {
+            throw reader.error("derived", "needs the hook admit_mutate with tracked reads")
         }
         priority = try reader.integer("priority") ?? Self.defaultPriority
         isCritical = try reader.boolean("critical") ?? false
         match = try PluginMatch.parse(try reader.table("match"))
         budget = try PluginBudget.parse(try reader.table("budget"))
         failure = try Self.failure(try reader.table("failure"))
-        config = try Self.entries(reader, "config") { name, table throws(ConfigurationError) in
-            (name, try ConfigSchema.parse(table))
-        }
         metrics = try Self.entries(reader, "metrics", Self.metric)
         guard metrics.count <= 64 else { throw reader.error("metrics", "more than 64 metrics") }
     }

@@ -50,6 +50,17 @@ package struct PluginMatch: Sendable, Equatable {
         return match
     }
 
+    /// The same match, which covers these prefixes too. Without prefixes of its own, it covers only these.
+    func including(_ sources: [[UInt8]]) -> PluginMatch {
+        // An empty list matches every key.
+        if prefixes == [] { return self }
+        var match = self
+        for source in sources where match.prefixes?.contains(source) != true {
+            match.prefixes = (match.prefixes ?? []) + [source]
+        }
+        return match
+    }
+
     /// Replaces each key that `other` has.
     func overridden(by other: PluginMatch) -> PluginMatch {
         PluginMatch(

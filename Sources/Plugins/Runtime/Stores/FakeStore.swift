@@ -6,6 +6,8 @@ package final class FakeStore: EvaluatingStore {
     private let times: Times
     /// The leases that `lease.get` finds, as they were when they were granted.
     package var leases: [Int64: PluginLease] = [:]
+    /// The state of all derived prefixes.
+    package var derivedState = DerivedState.ready
     /// When leases expire, including those of keys with a lifetime.
     private var ends: [Int64: Double] = [:]
 
@@ -28,6 +30,8 @@ package final class FakeStore: EvaluatingStore {
         super.init(store: MVCCStore(), reader: NoRecords(), written: times.written)
         run(Command.raiseFeatureLevel(to: .newest))
     }
+
+    package override func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { derivedState }
 
     // MARK: Leases
 
