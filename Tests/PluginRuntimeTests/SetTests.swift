@@ -152,7 +152,7 @@ import Testing
         for hook in PluginHook.ofEntryTable { #expect(text.contains("`\(hook.name)(")) }
     }
 
-    @Test(arguments: ["auth", "key-validation", "json-schema", "audit-log", "change-feed", "metrics"])
+    @Test(arguments: ["auth", "key-validation", "json-schema", "audit-log", "change-feed", "metrics", "index"])
     func bundledPlugins(_ name: String) throws {
         let path = "\(Self.repository)/plugins/\(name)"
         let report = try PluginTestRunner.run(path: path)

@@ -16,7 +16,7 @@ package enum SetCheck {
     /// - Parameters:
     ///   - text: the `[[plugin]]` tables of the set.
     ///   - shadows: the versions that only a shadow runs, by its id.
-    /// - Returns: a warning for each plugin that only the members can check.
+    /// - Returns: a warning for each plugin that only the members can check, and for a cycle.
     /// - Throws: the first error.
     package static func run(
         _ text: String, packages: [PluginPackage], shadows: [String: PluginPackage] = [:]
@@ -25,9 +25,10 @@ package enum SetCheck {
         var environment = PluginEnvironment(configurationDirectory: "", sinkDirectory: "")
         environment.isOnMember = false
         let warnings = Mutex([String]())
+        let set: PluginSet
         do throws(PluginError) {
             let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages, shadows: shadows)
-            try StartCheck.run(own: [], directory: "", environment: environment, shared: shared) { entry in
+            set = try StartCheck.run(own: [], directory: "", environment: environment, shared: shared) { entry in
                 guard entry.message == PluginCheck.undecided else { return }
                 let error = entry.fields.first?.value ?? ""
                 warnings.withLock { $0.append("\(entry.plugin): \(entry.message); here it fails with: \(error)") }
@@ -41,7 +42,20 @@ package enum SetCheck {
                 try check(shadow: shadow, of: original)
             }
         }
-        return warnings.withLock { $0 }
+        return try warnings.withLock { $0 } + checkCycles(set)
+    }
+
+    /// Members still load a set with a cycle, because earlier releases did. A new set may only have one in which every
+    /// binding has an order. Returns the warning for it.
+    private static func checkCycles(_ set: PluginSet) throws(Problem) -> [String] {
+        let cycles = MutationOrder(set.plugins.filter { $0.shadowOf == nil }).cycles
+        if let cycle = cycles.first(where: { $0.plugins.contains { $0.binding.order == nil } }) {
+            throw Problem(
+                message: cycle.description,
+                advice: "Narrow their writes or match.prefixes. "
+                    + "If one of them need not see the writes of the others, give each of these bindings an order.")
+        }
+        return cycles.prefix(1).map { "\($0); the one that runs first does not see the writes of the others" }
     }
 
     /// The operator never sees the merged text of the set, so this names the binding instead of a line.

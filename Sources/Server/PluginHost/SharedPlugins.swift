@@ -252,7 +252,8 @@ package final class SharedPlugins: Sendable {
                     // A new version of a library can break the plugins that require it.
                     let libraries = try shared.libraries(of: try PluginManifest(package)).map(\.package)
                     if (libraries + [package]).allSatisfy({ tested.contains($0.digest) }) { continue }
-                    if let failure = try owner.runTests(package, libraries, directory) { return failure }
+                    let others = shared.packages(beside: package)
+                    if let failure = try owner.runTests(package, others, directory) { return failure }
                 }
                 tested.formUnion(shared.allPackages.map(\.digest))
                 owner.state.withLock { state in

@@ -8,6 +8,7 @@ import random
 import re
 import threading
 import urllib.request
+from collections import Counter
 
 import grpc
 import pytest
@@ -70,7 +71,7 @@ def test_an_index_over_stored_keys_is_exact_although_clients_write_and_the_leade
     writers.start()
     try:
         leader, followers = leader_and_followers(cluster)
-        activate(cluster, tmp_path / "plugins/by-city", bindings=bindings)
+        activate(cluster, ROOT / "plugins/index", bindings=bindings)
         begun = eventually(lambda: [run for run in [script(leader, "by-city/build").get("run", {})] if run.get("steps", 0) > 5], 60, 0)[0]
         leader.kill()
         assert begun["state"] == "running" and 0 < begun["done"] < begun["total"]
@@ -84,6 +85,42 @@ def test_an_index_over_stored_keys_is_exact_although_clients_write_and_the_leade
     client = followers[0].client
     assert contents(client, b"/by-city/") == {
         "/by-city/%s%s" % (json.loads(value)["city"], key[6:]): key for key, value in contents(client, b"/users/").items()}
+
+
+def test_the_indexes_of_the_guide_are_exact_although_clients_write_while_they_are_built(cluster, client, tmp_path):
+    def user(number, chance=random):
+        value = {"city": chance.choice("abc"), "email": "U%d" % number, "seats": chance.randrange(1, 9)}
+        return b"/users/%d/%d" % (number % 2, number), json.dumps(value).encode()
+
+    def write(client, number):
+        chance = random.Random(number)
+        while not done.is_set():
+            key, value = user(chance.randrange(500), chance)
+            try:
+                client.put(key, value) if chance.randrange(4) else client.delete(key)
+            except grpc.RpcError:
+                done.wait(0.01)
+
+    bindings, done = tmp_path / "plugins.toml", threading.Event()
+    bindings.write_text(re.search(r"```toml\n(.*?)```", (ROOT / "docs/plugins/indexes.md").read_text(), re.S).group(1))
+    activate(cluster, ROOT / "plugins/rate-limit")  # An index would limit the size of the delete.
+    client.delete(b"/", b"0")
+    fill(client, map(user, range(500)))
+    writers = threading.Thread(target=concurrently, args=(cluster, write, 3))
+    writers.start()
+    try:
+        activate(cluster, ROOT / "plugins/index", bindings=bindings)
+        for name in ("by-city", "emails", "people", "seats"):
+            moonctl(cluster, "plugin", "run", name + "/build")
+    finally:
+        done.set()
+        writers.join()
+    entries, totals = {}, Counter()
+    for key, value in contents(client, b"/users/").items():
+        fields = json.loads(value)
+        entries |= {key: value, "/by-city/" + fields["city"] + key[6:]: key, "/emails/" + fields["email"].lower() + key[6:]: key}
+        totals.update({"/people/" + fields["city"]: 1, "/seats/" + key.split("/")[2]: fields["seats"]})
+    assert contents(client, b"/") == entries | {key: str(total) for key, total in totals.items()}
 
 
 def test_the_unique_field_reports_stored_duplicates_and_its_export_imports_again(cluster, client, tmp_path):

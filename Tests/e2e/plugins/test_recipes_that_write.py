@@ -24,6 +24,7 @@ WRITERS = pytest.mark.parametrize("writers", [15, pytest.param(100, marks=pytest
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, binary):
     with members_with(tmp_path_factory.mktemp("writing"), RECIPES) as made:
+        ctl(made, "plugin", "run", "unique-email/build", tool=moonctl_binary())
         yield made
 
 
@@ -36,8 +37,8 @@ def outcome(function, *arguments, **fields):
 
 
 def test_each_script_has_at_most_30_lines():
-    """The unique field is longer, because it also swaps addresses and reports stored duplicates."""
-    for title in {*RECIPES, "A nightly clean-up"} - {"A unique field"}:
+    """The unique field is longer, because it also swaps addresses and reports stored duplicates. The index has no script."""
+    for title in {*RECIPES, "A nightly clean-up"} - {"A secondary index", "A unique field"}:
         script = re.search(r"^```lua\n--.*?\n(.*?)^```", recipes()[title], re.M | re.S).group(1)
         assert len(script.splitlines()) <= 30, title
 
@@ -189,10 +190,9 @@ def test_a_total_for_each_team(cluster):
         client.txn([], [put_op(b"/workers/blue/%d" % n, b"1", lease=lasting) for n in range(start, start + 100)])
     client.put(b"/workers/red/own", b"5")
     eventually(lambda: contents(client, b"/cores/") == {"/cores/red": "5", "/cores/blue": "1500"}, 30)
-    client.put(b"/cores/blue", b"7")
-    client.put(b"/cores/gone", b"7")
+    assert "team-cores" in failure(client.put, b"/cores/blue", b"7")[1]
     ctl(cluster, "plugin", "run", "team-cores/recount", tool=moonctl_binary())
-    assert contents(client, b"/cores/") == {"/cores/red": "5", "/cores/blue": "1500", "/cores/gone": "0"}
+    assert contents(client, b"/cores/") == {"/cores/red": "5", "/cores/blue": "1500"}
     client.revoke(lasting)
     assert client.get(b"/cores/blue").value == b"0"
 

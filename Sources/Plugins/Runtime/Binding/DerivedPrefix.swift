@@ -54,7 +54,8 @@ extension DerivedPrefix {
             // A hook does not see its own writes, so none of its derived prefixes can be a source of another.
             let others = sources + all[..<position].map(\.prefix) + [ScriptCall.keyPrefix]
             if let other = KeyMatch.firstPrefix(of: others, overlapping: [derived.prefix]) {
-                return "the derived prefix \"\(HookScope.shown(derived.prefix))\" overlaps \"\(HookScope.shown(other))\""
+                return
+                    "the derived prefix \"\(HookScope.shown(derived.prefix))\" overlaps \"\(HookScope.shown(other))\""
             }
         }
         return nil

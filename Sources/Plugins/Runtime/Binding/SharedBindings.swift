@@ -59,6 +59,11 @@ package struct SharedBindings: Sendable {
         (Array(packages.values) + shadows.values).sorted { ($0.name, $0.digest) < ($1.name, $1.digest) }
     }
 
+    /// The other packages, which the tests of this one can require or load.
+    package func packages(beside package: PluginPackage) -> [PluginPackage] {
+        packages.values.filter { $0.name != package.name }
+    }
+
     /// The file name that errors use for the bindings.
     package static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 

@@ -4,11 +4,13 @@ import MoonraftPluginSinks
 /// Starts the plugins of a set as a dry run, alongside those in use. Loading a set does not open its sinks, and a set
 /// that cannot open them must not take effect.
 package enum StartCheck {
+    /// - Returns: the set of the dry run, which has been shut down.
     /// - Throws: why the plugins would not start.
+    @discardableResult
     package static func run(
         own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings?,
         log: @escaping @Sendable (PluginLogEntry) -> Void = { _ in }
-    ) throws(PluginError) {
+    ) throws(PluginError) -> PluginSet {
         let sinks = ProbeSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
         var environment = environment
         environment.log = log
@@ -19,5 +21,6 @@ package enum StartCheck {
         // Without the previous set, so the plugins in use do not share their metrics and stores with the trial.
         let set = try PluginSet(bindings: own, directory: directory, environment: environment, shared: shared)
         try EventHooks(set).shutdown()
+        return set
     }
 }

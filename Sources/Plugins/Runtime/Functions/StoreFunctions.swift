@@ -55,9 +55,13 @@ enum StoreFunctions {
         let members = call.isNil(2) ? nil : try call.integer(2, "members")
         guard members ?? 1 >= 1 else { throw HostError("members must be at least 1") }
         let environment = context.plugin.environment
-        let isWithin = environment.rates.take(
-            Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members,
-            counts: !context.scope.isDryRun, environment.clock)
+        // The keys of an expired lease end in any case, so a limit could only drop what scripts add to that.
+        let isExempt = context.role == .request && context.scope.identity === PluginIdentity.member
+        let isWithin =
+            isExempt
+            || environment.rates.take(
+                Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members,
+                counts: !context.scope.isDryRun, environment.clock)
         context.scope.sum = isWithin ? 1 : 0
         context.scope.notes.hasCounted = true
         call.push(isWithin)

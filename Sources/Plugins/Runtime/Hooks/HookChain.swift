@@ -322,6 +322,12 @@ package final class HookChain {
         if let script = scope.script {
             return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script)
         }
+        if identity.source == .member || identity.source == .timer, link.plugin.writes.isEmpty,
+            set.derivesAll(isShown ? scope.request.ops : request.ops)
+        {
+            // No client could react to a rejection. It would only leave the derived keys wrong.
+            return false
+        }
         return !link.rpcs.isDisjoint(with: isShown ? scope.request.kinds : request.kinds)
             && (!link.plugin.looksAtRequests
                 || link.plugin.matches(

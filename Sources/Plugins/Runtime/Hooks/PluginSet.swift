@@ -17,7 +17,7 @@ package final class PluginSet: Sendable {
     /// and runs again when a later set lacks it.
     package let own: [LoadedPlugin]
 
-    /// All bindings in the order in which they run, each followed by its shadows.
+    /// All bindings by their `order`, each followed by its shadows.
     package var inOrder: [LoadedPlugin] {
         plugins.filter { $0.shadowOf == nil }.sorted { $0.order < $1.order }.flatMap { plugin in
             [plugin] + plugins.filter { $0.shadowOf == plugin.id }
@@ -107,6 +107,7 @@ package final class PluginSet: Sendable {
             plugin.findDerivedPrefixes(among: plugins)
             try PluginCheck.run(plugin)
         }
+        try Self.checkDerivedPrefixes(plugins.filter { $0.shadowOf == nil })
         try environment.checkAuditRule(plugins)
         try Self.checkShadows(plugins, previous: previous?.plugins ?? [])
         self.init(plugins: plugins, own: ownPlugins, environment: environment, shared: shared)
@@ -120,10 +121,14 @@ package final class PluginSet: Sendable {
         self.environment = environment
         chains = PluginHook.allCases.map { hook in
             let followed = Set(plugins.filter { $0.hooks.contains(hook) }.compactMap(\.shadowOf))
-            return plugins.indices.filter { i in
+            let chain = plugins.indices.filter { i in
                 plugins[i].shadowOf == nil && (plugins[i].hooks.contains(hook) || followed.contains(plugins[i].id))
-            }.sorted {
-                (plugins[$0].order, $0) < (plugins[$1].order, $1)
+            }
+            guard hook == .admitMutate else {
+                return chain.sorted { (plugins[$0].order, $0) < (plugins[$1].order, $1) }
+            }
+            return MutationOrder(chain.map { plugins[$0] }).sorted.compactMap { plugin in
+                plugins.firstIndex { $0 === plugin }
             }
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
@@ -185,7 +190,11 @@ package final class PluginSet: Sendable {
     }
 
     private static func checkOrder(_ plugins: [LoadedPlugin]) throws(PluginError) {
-        guard let clash = OrderClash(among: plugins.map { ($0.id, $0.order, $0.hooks) }) else { return }
+        // The place of a hook that derives keys follows from its sources.
+        let bindings: [OrderClash.Binding] = plugins.map {
+            ($0.id, $0.order, $0.derived.isEmpty ? $0.hooks : $0.hooks.subtracting(.admitMutate))
+        }
+        guard let clash = OrderClash(among: bindings) else { return }
         let binding = plugins[clash.position].binding
         throw PluginError(
             location: binding.table["order"]?.location ?? binding.location,

@@ -63,7 +63,8 @@ package struct DerivedDeclaration: Sendable {
         else {
             throw ConfigurationError(
                 location: value.location,
-                message: "derived: expected a prefix, or { config = \"KEY\" } for a configured string that is no secret")
+                message: "derived: expected a prefix, or { config = \"KEY\" } for a configured string that is no secret"
+            )
         }
         return .configured(key: key)
     }

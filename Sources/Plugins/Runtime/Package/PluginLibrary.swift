@@ -22,14 +22,21 @@ package struct PluginLibrary: Sendable {
     package static func beside(_ package: PluginPackage, _ manifest: PluginManifest) throws(PluginError)
         -> [PluginLibrary]
     {
-        let path = package.directory
-        let parent = path.hasSuffix(package.name) ? String(path.dropLast(package.name.count)) : path + "/../"
-        return try manifest.libraries.map { name throws(PluginError) in
+        try manifest.libraries.map { name throws(PluginError) in
             do throws(PluginError) {
-                return try PluginLibrary(try PluginPackage(directory: parent + name))
+                return try PluginLibrary(try package.sibling(name))
             } catch {
-                throw PluginError(file: path, message: "it requires the library \"\(name)\": \(error)")
+                throw PluginError(file: package.directory, message: "it requires the library \"\(name)\": \(error)")
             }
         }
+    }
+}
+
+extension PluginPackage {
+    /// Reads the package with this name from the directory beside its own.
+    package func sibling(_ other: String) throws(PluginError) -> PluginPackage {
+        guard PluginName.isValid(other) else { throw PluginError(message: "\"\(other)\": \(PluginName.rule)") }
+        let parent = directory.hasSuffix(name) ? String(directory.dropLast(name.count)) : directory + "/../"
+        return try PluginPackage(directory: parent + other)
     }
 }

@@ -19,7 +19,7 @@ package enum PluginTestRunner {
     /// temporary directory.
     ///
     /// - Parameter directory: is created and removed afterwards.
-    package static func run(_ package: PluginPackage, libraries: [PluginPackage] = [], in directory: String)
+    package static func run(_ package: PluginPackage, beside others: [PluginPackage] = [], in directory: String)
         throws(PluginError) -> PluginTestReport
     {
         let files = FileManager.default
@@ -27,8 +27,7 @@ package enum PluginTestRunner {
         defer { try? files.removeItem(atPath: directory) }
         let path = "\(directory)/\(package.name)"
         do {
-            for (name, file) in (libraries + [package]).flatMap({ package in package.files.map { (package.name, $0) } })
-            {
+            for (name, file) in (others + [package]).flatMap({ package in package.files.map { (package.name, $0) } }) {
                 let target = "\(directory)/\(name)/\(file.path)"
                 let parent = String(target[..<(target.lastIndex(of: "/") ?? target.endIndex)])
                 try files.createDirectory(
@@ -42,10 +41,10 @@ package enum PluginTestRunner {
     }
 
     /// Runs the tests of a package that is only in memory, and describes the first failure. Nil if no test fails.
-    package static func firstFailure(of package: PluginPackage, libraries: [PluginPackage], in directory: String)
+    package static func firstFailure(of package: PluginPackage, beside others: [PluginPackage], in directory: String)
         throws -> String?
     {
-        let failures = try run(package, libraries: libraries, in: directory).failures
+        let failures = try run(package, beside: others, in: directory).failures
         return failures.first.map {
             "\(failures.count) tests of \(package.name) fail, first \"\($0.name)\": \($0.failure ?? "")"
         }

@@ -22,8 +22,17 @@ extension PluginUnderTest {
         return .table(execute(request, identity).fields)
     }
 
+    /// Splits `ID/NAME`. A plain name belongs to the plugin under test.
+    private func resolve(_ script: String) throws(HostError) -> (plugin: LoadedPlugin, name: String) {
+        let parts = script.split(separator: "/", maxSplits: 1).map(String.init)
+        guard parts.count == 2 else { return (set.plugins[0], script) }
+        guard let plugin = set[parts[0]] else { throw HostError("the test has loaded no plugin \(parts[0])") }
+        return (plugin, parts[1])
+    }
+
     func call(_ name: String, _ arguments: [UInt8], _ identity: LuaValue) throws(HostError) -> LuaValue {
-        let script = ScriptCall(procedure: "\(set.plugins[0].id)/\(name)", arguments: arguments)
+        let (plugin, name) = try resolve(name)
+        let script = ScriptCall(procedure: "\(plugin.id)/\(name)", arguments: arguments)
         guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
         let (fields, _, result) = execute(script.request, try TestValues.identity(identity), script)
         return .table(fields + (result.map { [("result", .string($0))] } ?? []))
@@ -31,7 +40,7 @@ extension PluginUnderTest {
 
     /// Runs all steps of one run of a timer or a job. The decision is that of the last step.
     func run(_ hook: PluginHook, _ name: String, _ arguments: [UInt8] = []) throws(HostError) -> LuaValue {
-        let plugin = set.plugins[0]
+        let (plugin, name) = try resolve(name)
         var state = ScriptCall.firstState(of: hook, version: plugin.version, now: clock.now)
         state.job?.arguments = arguments
         state.job?.revision = store.revision
@@ -66,12 +75,12 @@ extension PluginUnderTest {
     ///
     /// - Parameter areMissed: whether they end without the plugin.
     func expireLeases(areMissed: Bool) -> LuaValue {
-        let id = set.plugins[0].id
+        let ids = set.plugins.map(\.id)
         return .array(
             store.expiredLeases.map { lease in
                 let (fields, isAllowed, _) = areMissed ? ([], false, nil) : execute(.expiry(of: lease), .member)
                 // The store does not have the lease any more if the plugin's writes were applied.
-                if !isAllowed { store.expire(lease, missedBy: [id]) }
+                if !isAllowed { store.expire(lease, missedBy: ids) }
                 return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(!isAllowed))])
             })
     }
@@ -88,9 +97,11 @@ extension PluginUnderTest {
         var (decision, result) = loop.evaluate(
             &request, identity, script: script, ending: ending, asksAuthz: !request.isForced)
         var record = loop.records.last
-        if let record { note(record.hook, loop.lastStatistics(0)) }
+        if let own = loop.records.last(where: { $0.pluginID == set.plugins[0].id }) {
+            note(own.hook, loop.lastStatistics(0))
+        }
         if request.isForced, !loop.missingSubscribers.isEmpty {
-            record = loop.records.first
+            record = loop.records.first { loop.missingSubscribers.contains($0.pluginID) }
             decision = .deny(RPCStatus(.failedPrecondition, "the plugin has missed the keys"))
         }
         if case .allow(let warnings) = decision {

@@ -4,7 +4,7 @@ import MoonraftPluginSinks
 import MoonraftTOML
 import Synchronization
 
-/// One plugin loaded by a test, in the real sandbox, with fake clock, store and sinks.
+/// One plugin loaded by a test, in the real sandbox, with fake clock, store and sinks. It is the first one in its set.
 final class PluginUnderTest {
     /// The most expensive call of a hook.
     struct Maximum {
@@ -60,7 +60,7 @@ final class PluginUnderTest {
     /// - Parameter output: gets its log lines too.
     init(_ package: PluginPackage, options: LuaValue, seed: UInt64, output: Log = Log()) throws(PluginError) {
         let manifest = try PluginManifest(package)
-        let toml = try Self.binding(manifest, package, options)
+        let toml = try Self.binding(manifest, package, options) + Self.companions(of: package, options["with"])
         let clock = TestClock(options["now"]?.number ?? 1_700_000_000)
         let log = Log()
         let sinks = sinks
@@ -93,6 +93,12 @@ final class PluginUnderTest {
             throw PluginError(error)
         }
         set = try PluginSet(bindings: bindings, directory: "", environment: environment)
+        if let name = options["derived"] {
+            guard let state = DerivedState(rawValue: name.described) else {
+                throw PluginError(message: "t.plugin: derived must be \"building\", \"ready\" or \"stale\"")
+            }
+            store.derivedState = state
+        }
         if let pairs = options["kv"]?.pairs {
             for pair in pairs {
                 guard let key = pair.key.bytes, let value = pair.value.bytes else {
@@ -117,17 +123,35 @@ final class PluginUnderTest {
         table.items?.enumerated().map { (Int64($0 + 1), $1) } ?? (table.pairs ?? []).map { ($0.key.integer, $0.value) }
     }
 
+    private static let bindingValues = ["id", "mode", "order", "allow_relax"]
+    private static let bindingTables = ["config", "match", "failure", "budget"]
+
+    /// The bindings of the option `with`.
+    private static func companions(of package: PluginPackage, _ list: LuaValue?) throws(PluginError) -> String {
+        guard let list else { return "" }
+        let malformed = PluginError(message: "t.plugin: with is an array of bindings, such as { { name = \"quota\" } }")
+        guard let items = list.items else { throw malformed }
+        var toml = ""
+        for item in items {
+            guard let name = item["name"]?.string, let options = item.pairs?.filter({ $0.key.string != "name" }),
+                options.allSatisfy({ (bindingValues + bindingTables).contains($0.key.described) })
+            else { throw malformed }
+            let companion = try package.sibling(name)
+            toml += try binding(try PluginManifest(companion), companion, .map(options))
+        }
+        return toml
+    }
+
     private static func binding(
         _ manifest: PluginManifest, _ package: PluginPackage, _ options: LuaValue
     ) throws(PluginError) -> String {
         guard let pairs = options.pairs else { throw PluginError(message: "t.plugin takes a table") }
         var toml =
             "[[plugin]]\nname = \(TOMLText.quoted(manifest.name))\npath = \(TOMLText.quoted(package.directory))\n"
-        let tables = ["config", "match", "failure", "budget"]
         for pair in pairs {
             let key = pair.key.described
             switch key {
-            case "id", "mode", "order", "allow_relax":
+            case _ where bindingValues.contains(key):
                 toml += "\(key) = \(LuaText.toml(pair.value) ?? "\"\"")\n"
             case "now" where pair.value.number?.isFinite != true:
                 throw PluginError(message: "t.plugin: now must be seconds since 1970; time.parse converts a string")
@@ -135,12 +159,12 @@ final class PluginUnderTest {
                 guard pair.value.pairs != nil || (key == "leases" && pair.value.items != nil) else {
                     throw PluginError(message: "t.plugin: \(key) must be a table")
                 }
-            case "now", "secret_prefixes": break
-            case _ where tables.contains(key): break
+            case "now", "secret_prefixes", "derived", "with": break
+            case _ where bindingTables.contains(key): break
             default: throw PluginError(message: "t.plugin: unknown option \(key)")
             }
         }
-        for key in tables {
+        for key in bindingTables {
             guard let value = options[key] else { continue }
             guard let inner = value.pairs else { throw PluginError(message: "t.plugin: \(key) must be a table") }
             toml += "[plugin.\(key)]\n"

@@ -1,0 +1,95 @@
+/// The order of the `admit_mutate` hooks of a set.
+///
+/// A hook sees only what earlier hooks have done, so a plugin that reacts to keys runs after the plugins that write them.
+/// `order` decides the rest. Plugins that derive keys run as late as they can, because they need the final request.
+package struct MutationOrder {
+    /// Plugins of which each writes keys that the next one follows, and the last one those of the first.
+    package struct Cycle: CustomStringConvertible {
+        package let plugins: [LoadedPlugin]
+
+        package var description: String {
+            let steps = zip(plugins, plugins.dropFirst() + plugins.prefix(1)).map { writer, follower in
+                let prefix = HookScope.shown(writer.prefix(followedBy: follower) ?? [])
+                return "\"\(writer.id)\" writes below \"\(prefix)\", which \"\(follower.id)\" follows"
+            }
+            return "the order of the plugins has a cycle: " + steps.joined(separator: "; ")
+        }
+    }
+
+    /// In the order that holds where no plugin depends on another.
+    private let plugins: [LoadedPlugin]
+
+    /// - Parameter plugins: without shadows.
+    package init(_ plugins: [LoadedPlugin]) {
+        func rank(_ plugin: LoadedPlugin) -> (Int, Int, String) {
+            (plugin.derived.isEmpty ? 0 : 1, plugin.order, plugin.id)
+        }
+        self.plugins = plugins.sorted { rank($0) < rank($1) }
+    }
+
+    /// A shortest cycle for each plugin that is part of one. It begins with that plugin.
+    package var cycles: [Cycle] {
+        let graph = Graph(plugins) { $0.prefix(followedBy: $1) != nil }
+        return plugins.indices.compactMap { graph.path(from: $0, to: $0) }.map { path in
+            Cycle(plugins: path.map { plugins[$0] })
+        }
+    }
+
+    /// The plugins in the order in which they run. Within a cycle, only those that derive keys wait for the others.
+    var sorted: [LoadedPlugin] {
+        let graph = Graph(plugins) { $0.prefix(followedBy: $1) != nil || $0.mayChangeSources(of: $1) }
+        let predecessors = plugins.indices.map { later in
+            plugins.indices.filter { earlier in
+                graph.successors[earlier].contains(later)
+                    && (!plugins[later].derived.isEmpty || graph.path(from: later, to: earlier) == nil)
+            }
+        }
+        var waiting = Array(plugins.indices)
+        var sorted: [LoadedPlugin] = []
+        while let next = waiting.firstIndex(where: { !predecessors[$0].contains(where: waiting.contains) }) {
+            sorted.append(plugins[waiting.remove(at: next)])
+        }
+        precondition(waiting.isEmpty, "a checked set has a cycle among \(waiting.map { plugins[$0].id })")
+        return sorted
+    }
+
+    /// A directed graph over the positions of plugins.
+    private struct Graph {
+        let successors: [[Int]]
+
+        init(_ plugins: [LoadedPlugin], hasEdge: (LoadedPlugin, LoadedPlugin) -> Bool) {
+            successors = plugins.indices.map { from in
+                plugins.indices.filter { $0 != from && hasEdge(plugins[from], plugins[$0]) }
+            }
+        }
+
+        /// A shortest path with at least one edge, without its end.
+        func path(from start: Int, to end: Int) -> [Int]? {
+            var queue: ArraySlice = [(node: start, path: [start])]
+            var seen: Set = [start]
+            while let (node, path) = queue.popFirst() {
+                if successors[node].contains(end) { return path }
+                for next in successors[node] where seen.insert(next).inserted { queue.append((next, path + [next])) }
+            }
+            return nil
+        }
+    }
+}
+
+extension LoadedPlugin {
+    /// The prefixes whose changes make its hook add writes, as far as its manifest and binding name them.
+    private var followedPrefixes: [[UInt8]] {
+        guard hooks.contains(.admitMutate), !writes.isEmpty else { return [] }
+        return derived.isEmpty ? prefixes : derived.flatMap(\.sources)
+    }
+
+    /// A prefix in which its hook may write keys that the other plugin follows.
+    fileprivate func prefix(followedBy other: LoadedPlugin) -> [UInt8]? {
+        hooks.contains(.admitMutate) ? KeyMatch.firstPrefix(of: writes, overlapping: other.followedPrefixes) : nil
+    }
+
+    /// Whether its hook is there to change requests, and sees those for the sources of the other plugin.
+    fileprivate func mayChangeSources(of other: LoadedPlugin) -> Bool {
+        derived.isEmpty && KeyMatch.firstPrefix(of: prefixes, overlapping: other.derived.flatMap(\.sources)) != nil
+    }
+}

@@ -1,0 +1,27 @@
+-- Each binding derives one prefix from one source: with an entry for each key, or with a total for each group.
+local entries, totals = require("index.entries"), require("index.totals")
+local M, conf, keeper = { jobs = {} }, nil, nil
+
+function M.init(configuration)
+  conf = configuration
+  keeper = (conf.kind == "count" or conf.kind == "sum") and totals or entries
+  if conf.by and conf.by_segment then return false, "set by or by_segment, not both" end
+  if keeper == entries and not conf.by and not conf.by_segment then return false, "an index needs by or by_segment" end
+  if conf.sum and conf.kind ~= "sum" then return false, 'sum needs kind = "sum"' end
+end
+
+function M.admit_mutate(req)
+  local change, finish = keeper.follow(conf)
+  for _, op in req:ops() do
+    for pair in op:deleted(conf.source) do change(pair, nil) end
+    if op.kind == "put" and op:within(conf.source) and not op.ignore_value and op:will_run() then
+      local problem = change(op:previous(), op)
+      if problem then return false, problem end
+    end
+  end
+  return finish()
+end
+
+function M.jobs.build(run) return keeper.build(conf, run.cursor) end
+
+return M

@@ -1,0 +1,67 @@
+-- The kinds "index" and "unique". Both have an entry for every key, so stored duplicates do not make an index inexact.
+local fields, steps = require("index.fields"), require("index.steps")
+local M = {}
+
+-- The key of the pair's entry. Otherwise nil, and a reason if the value is malformed.
+local function entry_of(conf, pair)
+  if not pair then return nil end
+  local group, problem = fields.group(conf, pair)
+  return group and conf.prefix .. group .. "/" .. pair.key:sub(#conf.source + 1), problem
+end
+
+-- The first two entries in the group of this one.
+local function holders(conf, entry)
+  return (kv.range{ prefix = entry:sub(1, (entry:find("/", #conf.prefix + 1, true))), limit = 2, keys_only = true })
+end
+
+local function in_use(conf) return ("this %s is in use"):format(conf.by or "name") end
+
+-- Returns a function that takes each change of a request, and one that decides about the request.
+function M.follow(conf)
+  local claims = {}
+
+  local function change(before, after)
+    local old = entry_of(conf, before)
+    local new, problem = entry_of(conf, after)
+    if problem or old == new then return problem end
+    if old then
+      kv.delete(old)
+      claims[old] = nil
+    end
+    if new then
+      kv.put(new, after.key)
+      claims[new] = true
+    end
+  end
+
+  -- After all changes, so a transaction can swap two values.
+  local function finish()
+    if conf.kind ~= "unique" or not next(claims) then return end
+    if kv.state(conf.prefix) ~= "ready" then return false, "the index is not ready; try again", "failed_precondition" end
+    for entry in pairs(claims) do
+      if #holders(conf, entry) > 1 then return false, in_use(conf), "failed_precondition" end
+    end
+  end
+
+  return change, finish
+end
+
+-- Removes wrong entries, and then adds missing ones. Right entries stay, so readers keep them during a rebuild.
+function M.build(conf, cursor)
+  if not steps.within(cursor, conf.source) then
+    return steps.next(conf.prefix, cursor, function(entry)
+      local pair = steps.within(entry.value, conf.source) and kv.get(entry.value)
+      if entry_of(conf, pair) ~= entry.key then kv.delete(entry.key) end
+      return pair and #pair.value
+    end) or conf.source
+  end
+  return steps.next(conf.source, cursor, function(pair)
+    local entry, problem = entry_of(conf, pair)
+    if problem then job.report(pair.key, problem) end
+    if not entry then return end
+    if not kv.get(entry) then kv.put(entry, pair.key) end
+    if conf.kind == "unique" and holders(conf, entry)[1].key ~= entry then job.report(pair.key, in_use(conf)) end
+  end)
+end
+
+return M
