@@ -88,8 +88,13 @@ struct DerivedDeclarationTests {
     @Test func derivingHooksRunAfterAllButTheirFollowers() throws {
         let found = try order(
             deriving("a", "/a/", from: "/b/"), deriving("b", "/b/", from: "/s/"),
-            writing("follower", "/f/", on: "/a/", priority: 1), writing("history", "h/", on: "/", priority: 5000))
+            writing("follower", "f/", on: "/a/", priority: 1), writing("history", "h/", on: "/", priority: 5000))
         #expect(found == ["history", "b", "a", "follower"])
+    }
+
+    @Test func aHookThatCanChangeTheSourcesIsToldThatItMissesTheDerivedWrites() throws {
+        let warnings = try push(deriving("a", "/a/", from: "/s/") + writing("history", "h/", on: "/", priority: 5000))
+        #expect(warnings == [#"because of a cycle in their order, "history" does not see the writes of "a""#])
     }
 
     @Test func derivedPrefixesCannotFormACycle() throws {

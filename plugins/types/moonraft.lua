@@ -543,6 +543,13 @@ function kv.age(revision) end
 ---@return integer
 function kv.revision() end
 
+---The state of a derived prefix; nil if no plugin derives it.
+---
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
+---@param prefix string
+---@return "building"|"ready"|"stale"|nil
+function kv.state(prefix) end
+
 ---Adds a put, which commits with the request or not at all.
 ---
 ---May be called in admit_mutate, procedure, timer, job. Needs the capability `kv.write`.

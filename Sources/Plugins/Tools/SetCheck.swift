@@ -46,16 +46,16 @@ package enum SetCheck {
     }
 
     /// Members still load a set with a cycle, because earlier releases did. A new set may only have one in which every
-    /// binding has an order. Returns the warning for it.
+    /// binding has an order. Returns the warnings about it.
     private static func checkCycles(_ set: PluginSet) throws(Problem) -> [String] {
-        let cycles = MutationOrder(set.plugins.filter { $0.shadowOf == nil }).cycles
-        if let cycle = cycles.first(where: { $0.plugins.contains { $0.binding.order == nil } }) {
+        let order = MutationOrder(set.chain(.admitMutate).map { set.plugins[$0] })
+        if let cycle = order.cycles.first(where: { $0.plugins.contains { $0.binding.order == nil } }) {
             throw Problem(
                 message: cycle.description,
                 advice: "Narrow their writes or match.prefixes. "
                     + "If one of them need not see the writes of the others, give each of these bindings an order.")
         }
-        return cycles.prefix(1).map { "\($0); the one that runs first does not see the writes of the others" }
+        return order.warnings
     }
 
     /// The operator never sees the merged text of the set, so this names the binding instead of a line.

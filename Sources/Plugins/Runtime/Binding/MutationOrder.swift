@@ -53,6 +53,17 @@ package struct MutationOrder {
         return sorted
     }
 
+    /// A warning for each plugin that has to run before one whose writes it follows.
+    package var warnings: [String] {
+        let sorted = sorted
+        return sorted.enumerated().compactMap { position, follower in
+            let writers = sorted[(position + 1)...].filter { $0.prefix(followedBy: follower) != nil }
+            if writers.isEmpty { return nil }
+            let names = writers.map { "\"\($0.id)\"" }.joined(separator: ", ")
+            return "because of a cycle in their order, \"\(follower.id)\" does not see the writes of \(names)"
+        }
+    }
+
     /// A directed graph over the positions of plugins.
     private struct Graph {
         let successors: [[Int]]
