@@ -321,6 +321,7 @@ tests:
     input_series:
       - {series: 'moonraft_plugin_errors_total{job="moonraft",instance="a:2379",plugin="limits",hook="authz",reason="lua"}', values: '0+1x300'}
       - {series: 'moonraft_plugin_healthy{job="moonraft",instance="a:2379",plugin="limits"}', values: '0x300'}
+      - {series: 'moonraft_plugin_derived_state{job="moonraft",instance="a:2379",plugin="limits",prefix="/a/",state="stale"}', values: '1x300'}
       - {series: 'moonraft_plugin_missed_ends{job="moonraft",instance="a:2379",plugin="limits"}', values: '2x300'}
       - {series: 'moonraft_plugin_differences{job="moonraft",instance="a:2379",member="b1"}', values: '1x300'}
       - {series: 'moonraft_plugin_differences{job="moonraft",instance="a:2379",member="c1"}', values: '2x300'}
@@ -346,6 +347,14 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-plugin-has-missed-keys
               summary: "Keys have ended without the writes of the plugin limits."
+      - {eval_time: 10m, alertname: MoonraftDerivedKeysNotReady, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftDerivedKeysNotReady
+        exp_alerts:
+          - exp_labels: {job: "moonraft", plugin: "limits", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#derived-keys-are-not-ready
+              summary: "The derived keys of the plugin limits are not ready."
       - {eval_time: 10m, alertname: MoonraftPluginsDiffer, exp_alerts: []}
       - eval_time: 30m
         alertname: MoonraftPluginsDiffer

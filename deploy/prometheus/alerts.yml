@@ -372,6 +372,14 @@ groups:
           summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}."
           runbook_url: docs/operating/runbook.md#a-plugin-has-missed-keys
 
+      - alert: MoonraftDerivedKeysNotReady
+        expr: max by (job, plugin) (moonraft_plugin_derived_state{state!="ready"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The derived keys of the plugin {{ $labels.plugin }} are not ready."
+          runbook_url: docs/operating/runbook.md#derived-keys-are-not-ready
+
       - alert: MoonraftPluginsDiffer
         expr: max without (member) (moonraft_plugin_differences) > 0
         for: 15m

@@ -72,6 +72,21 @@ package struct JobRunStatus: Codable, Sendable {
 
 /// What is to be said about the hooks of a plugin, besides their counts.
 package struct HookStatus: Codable, Sendable {
+    /// A prefix that the plugin derives.
+    package struct Derived: Codable, Sendable {
+        package let prefix: String
+        /// `building`, `ready` or `stale`.
+        package let state: String
+        /// `BINDING/NAME`.
+        package let job: String
+
+        package init(prefix: String, state: String, job: String) {
+            self.prefix = prefix
+            self.state = state
+            self.job = job
+        }
+    }
+
     /// The last rejection that mode `warn` has suppressed within an hour, on this member.
     package var warning: String?
     package var conflicts: UInt64 = 0
@@ -79,11 +94,12 @@ package struct HookStatus: Codable, Sendable {
     /// How often keys have ended without the plugin's writes since its last repair, and the latest revisions of that.
     package var missed: UInt64 = 0
     package var missedRevisions: [Int64] = []
+    package var derived: [Derived]?
 
     package init() {}
 
     private enum CodingKeys: String, CodingKey {
-        case warning, conflicts, missed
+        case warning, conflicts, missed, derived
         case lastConflictKey = "last_conflict_key"
         case missedRevisions = "missed_revisions"
     }

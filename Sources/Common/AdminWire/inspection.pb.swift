@@ -168,6 +168,9 @@ package nonisolated struct Moonraftpb_ScanRequest: Sendable {
 
   package var roles: [String] = []
 
+  /// Compare the derived prefixes with what a rebuild would give, instead. Only `plugin` counts then, and there is one page.
+  package var verifyDerived: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -199,6 +202,11 @@ package nonisolated struct Moonraftpb_ScanResponse: Sendable {
 
   /// The keys of the range after this page.
   package var remaining: Int64 = 0
+
+  /// With `verify_derived`: the compared prefixes, and the number of wrong keys. `findings` has the first 100 for each job.
+  package var verifiedPrefixes: [Data] = []
+
+  package var differences: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -302,6 +310,9 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
 
   /// If a leader's clock was wrong around the requested time: the revisions that it can mean, in ascending order.
   package var candidates: [Int64] = []
+
+  /// With `time`: the prefixes that only a plugin may write, with the id of that plugin.
+  package var derivedPrefixes: Dictionary<String,String> = [:]
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1099,7 +1110,7 @@ nonisolated extension Moonraftpb_DryRunDecision: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ScanRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{3}range_end\0\u{1}plugin\0\u{1}user\0\u{1}roles\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{3}range_end\0\u{1}plugin\0\u{1}user\0\u{1}roles\0\u{3}verify_derived\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1112,6 +1123,7 @@ nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtob
       case 3: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.user) }()
       case 5: try { try decoder.decodeRepeatedStringField(value: &self.roles) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.verifyDerived) }()
       default: break
       }
     }
@@ -1133,6 +1145,9 @@ nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtob
     if !self.roles.isEmpty {
       try visitor.visitRepeatedStringField(value: self.roles, fieldNumber: 5)
     }
+    if self.verifyDerived != false {
+      try visitor.visitSingularBoolField(value: self.verifyDerived, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1142,6 +1157,7 @@ nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtob
     if lhs.plugin != rhs.plugin {return false}
     if lhs.user != rhs.user {return false}
     if lhs.roles != rhs.roles {return false}
+    if lhs.verifyDerived != rhs.verifyDerived {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1149,7 +1165,7 @@ nonisolated extension Moonraftpb_ScanRequest: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_ScanResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ScanResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}findings\0\u{1}scanned\0\u{1}unknown\0\u{1}next\0\u{1}remaining\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}findings\0\u{1}scanned\0\u{1}unknown\0\u{1}next\0\u{1}remaining\0\u{3}verified_prefixes\0\u{1}differences\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1163,6 +1179,8 @@ nonisolated extension Moonraftpb_ScanResponse: SwiftProtobuf.Message, SwiftProto
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.unknown) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.next) }()
       case 6: try { try decoder.decodeSingularInt64Field(value: &self.remaining) }()
+      case 7: try { try decoder.decodeRepeatedBytesField(value: &self.verifiedPrefixes) }()
+      case 8: try { try decoder.decodeSingularInt64Field(value: &self.differences) }()
       default: break
       }
     }
@@ -1191,6 +1209,12 @@ nonisolated extension Moonraftpb_ScanResponse: SwiftProtobuf.Message, SwiftProto
     if self.remaining != 0 {
       try visitor.visitSingularInt64Field(value: self.remaining, fieldNumber: 6)
     }
+    if !self.verifiedPrefixes.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.verifiedPrefixes, fieldNumber: 7)
+    }
+    if self.differences != 0 {
+      try visitor.visitSingularInt64Field(value: self.differences, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1201,6 +1225,8 @@ nonisolated extension Moonraftpb_ScanResponse: SwiftProtobuf.Message, SwiftProto
     if lhs.unknown != rhs.unknown {return false}
     if lhs.next != rhs.next {return false}
     if lhs.remaining != rhs.remaining {return false}
+    if lhs.verifiedPrefixes != rhs.verifiedPrefixes {return false}
+    if lhs.differences != rhs.differences {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1333,7 +1359,7 @@ nonisolated extension Moonraftpb_PointInTime: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{1}candidates\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{1}candidates\0\u{3}derived_prefixes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1349,6 +1375,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._point) }()
       case 8: try { try decoder.decodeRepeatedInt64Field(value: &self.candidates) }()
+      case 9: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.derivedPrefixes) }()
       default: break
       }
     }
@@ -1383,6 +1410,9 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if !self.candidates.isEmpty {
       try visitor.visitPackedInt64Field(value: self.candidates, fieldNumber: 8)
     }
+    if !self.derivedPrefixes.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.derivedPrefixes, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1395,6 +1425,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.problems != rhs.problems {return false}
     if lhs._point != rhs._point {return false}
     if lhs.candidates != rhs.candidates {return false}
+    if lhs.derivedPrefixes != rhs.derivedPrefixes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

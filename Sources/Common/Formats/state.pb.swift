@@ -372,6 +372,9 @@ package nonisolated struct Format_Additions: Sendable {
 
   package var missedBy: [String] = []
 
+  /// Fingerprints of derivations.
+  package var seenBy: [Data] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated struct Read: Sendable {
@@ -670,6 +673,16 @@ package nonisolated struct Format_JobState: Sendable {
 
   package var findings: [Format_JobState.Finding] = []
 
+  /// Absent unless the run builds derived prefixes.
+  package var derivation: Format_Derivation {
+    get {_derivation ?? Format_Derivation()}
+    set {_derivation = newValue}
+  }
+  /// Returns true if `derivation` has been explicitly set.
+  package var hasDerivation: Bool {self._derivation != nil}
+  /// Clears the value of `derivation`. Subsequent reads from it will return its default value.
+  package mutating func clearDerivation() {self._derivation = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated struct Finding: Sendable {
@@ -687,31 +700,45 @@ package nonisolated struct Format_JobState: Sendable {
   }
 
   package init() {}
+
+  fileprivate var _derivation: Format_Derivation? = nil
 }
 
-package nonisolated struct Format_TimerStep: @unchecked Sendable {
+package nonisolated struct Format_Derivation: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var timer: String {
-    get {_storage._timer}
-    set {_uniqueStorage()._timer = newValue}
-  }
+  package var prefixes: [Data] = []
+
+  package var sources: [Data] = []
+
+  package var fingerprint: Data = Data()
+
+  package var job: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Format_TimerStep: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var timer: String = String()
 
   package var state: Format_TimerStep.State {
-    get {_storage._state ?? Format_TimerStep.State()}
-    set {_uniqueStorage()._state = newValue}
+    get {_state ?? Format_TimerStep.State()}
+    set {_state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {_storage._state != nil}
+  package var hasState: Bool {self._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {_uniqueStorage()._state = nil}
+  package mutating func clearState() {self._state = nil}
 
-  package var kind: Format_TimerStep.Kind {
-    get {_storage._kind}
-    set {_uniqueStorage()._kind = newValue}
-  }
+  package var kind: Format_TimerStep.Kind = .advance
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -757,53 +784,67 @@ package nonisolated struct Format_TimerStep: @unchecked Sendable {
 
   }
 
-  package nonisolated struct State: Sendable {
+  package nonisolated struct State: @unchecked Sendable {
     // SwiftProtobuf.Message conformance is added in an extension below. See the
     // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
     // methods supported on all messages.
 
-    package var sequence: UInt64 = 0
+    package var sequence: UInt64 {
+      get {_storage._sequence}
+      set {_uniqueStorage()._sequence = newValue}
+    }
 
     /// Milliseconds since 1970.
-    package var startedAt: Int64 = 0
+    package var startedAt: Int64 {
+      get {_storage._startedAt}
+      set {_uniqueStorage()._startedAt = newValue}
+    }
 
-    package var steps: UInt64 = 0
+    package var steps: UInt64 {
+      get {_storage._steps}
+      set {_uniqueStorage()._steps = newValue}
+    }
 
     /// Absent if the run has ended.
     package var cursor: Data {
-      get {_cursor ?? Data()}
-      set {_cursor = newValue}
+      get {_storage._cursor ?? Data()}
+      set {_uniqueStorage()._cursor = newValue}
     }
     /// Returns true if `cursor` has been explicitly set.
-    package var hasCursor: Bool {self._cursor != nil}
+    package var hasCursor: Bool {_storage._cursor != nil}
     /// Clears the value of `cursor`. Subsequent reads from it will return its default value.
-    package mutating func clearCursor() {self._cursor = nil}
+    package mutating func clearCursor() {_uniqueStorage()._cursor = nil}
 
-    package var version: String = String()
+    package var version: String {
+      get {_storage._version}
+      set {_uniqueStorage()._version = newValue}
+    }
 
-    package var completedAt: Int64 = 0
+    package var completedAt: Int64 {
+      get {_storage._completedAt}
+      set {_uniqueStorage()._completedAt = newValue}
+    }
 
     /// Absent for a timer.
     package var job: Format_JobState {
-      get {_job ?? Format_JobState()}
-      set {_job = newValue}
+      get {_storage._job ?? Format_JobState()}
+      set {_uniqueStorage()._job = newValue}
     }
     /// Returns true if `job` has been explicitly set.
-    package var hasJob: Bool {self._job != nil}
+    package var hasJob: Bool {_storage._job != nil}
     /// Clears the value of `job`. Subsequent reads from it will return its default value.
-    package mutating func clearJob() {self._job = nil}
+    package mutating func clearJob() {_uniqueStorage()._job = nil}
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
 
-    fileprivate var _cursor: Data? = nil
-    fileprivate var _job: Format_JobState? = nil
+    fileprivate var _storage = _StorageClass.defaultInstance
   }
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _state: Format_TimerStep.State? = nil
 }
 
 /// Key "history" of bucket "meta".
@@ -1674,7 +1715,7 @@ nonisolated extension Format_ImportPosition: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Additions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}reservation_milliseconds\0\u{3}is_retry\0\u{3}missed_by\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}proposer\0\u{1}reads\0\u{1}writes\0\u{1}leases\0\u{1}timer\0\u{3}reservation_milliseconds\0\u{3}is_retry\0\u{3}missed_by\0\u{3}seen_by\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1690,6 +1731,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.reservationMilliseconds) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.isRetry) }()
       case 8: try { try decoder.decodeRepeatedStringField(value: &self.missedBy) }()
+      case 9: try { try decoder.decodeRepeatedBytesField(value: &self.seenBy) }()
       default: break
       }
     }
@@ -1724,6 +1766,9 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     if !self.missedBy.isEmpty {
       try visitor.visitRepeatedStringField(value: self.missedBy, fieldNumber: 8)
     }
+    if !self.seenBy.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.seenBy, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1736,6 +1781,7 @@ nonisolated extension Format_Additions: SwiftProtobuf.Message, SwiftProtobuf._Me
     if lhs.reservationMilliseconds != rhs.reservationMilliseconds {return false}
     if lhs.isRetry != rhs.isRetry {return false}
     if lhs.missedBy != rhs.missedBy {return false}
+    if lhs.seenBy != rhs.seenBy {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2269,7 +2315,7 @@ nonisolated extension Format_MissedEnds.End: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_JobState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".JobState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}run\0\u{1}arguments\0\u{1}revision\0\u{3}completed_version\0\u{3}is_cancelled\0\u{3}is_outdated\0\u{1}failure\0\u{3}finding_count\0\u{1}findings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}run\0\u{1}arguments\0\u{1}revision\0\u{3}completed_version\0\u{3}is_cancelled\0\u{3}is_outdated\0\u{1}failure\0\u{3}finding_count\0\u{1}findings\0\u{1}derivation\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2286,12 +2332,17 @@ nonisolated extension Format_JobState: SwiftProtobuf.Message, SwiftProtobuf._Mes
       case 7: try { try decoder.decodeSingularStringField(value: &self.failure) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self.findingCount) }()
       case 9: try { try decoder.decodeRepeatedMessageField(value: &self.findings) }()
+      case 10: try { try decoder.decodeSingularMessageField(value: &self._derivation) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.run != 0 {
       try visitor.visitSingularUInt64Field(value: self.run, fieldNumber: 1)
     }
@@ -2319,6 +2370,9 @@ nonisolated extension Format_JobState: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if !self.findings.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.findings, fieldNumber: 9)
     }
+    try { if let v = self._derivation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2332,6 +2386,7 @@ nonisolated extension Format_JobState: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if lhs.failure != rhs.failure {return false}
     if lhs.findingCount != rhs.findingCount {return false}
     if lhs.findings != rhs.findings {return false}
+    if lhs._derivation != rhs._derivation {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2372,14 +2427,111 @@ nonisolated extension Format_JobState.Finding: SwiftProtobuf.Message, SwiftProto
   }
 }
 
+nonisolated extension Format_Derivation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Derivation"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}prefixes\0\u{1}sources\0\u{1}fingerprint\0\u{1}job\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedBytesField(value: &self.prefixes) }()
+      case 2: try { try decoder.decodeRepeatedBytesField(value: &self.sources) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.fingerprint) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.job) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.prefixes.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.prefixes, fieldNumber: 1)
+    }
+    if !self.sources.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.sources, fieldNumber: 2)
+    }
+    if !self.fingerprint.isEmpty {
+      try visitor.visitSingularBytesField(value: self.fingerprint, fieldNumber: 3)
+    }
+    if !self.job.isEmpty {
+      try visitor.visitSingularStringField(value: self.job, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_Derivation, rhs: Format_Derivation) -> Bool {
+    if lhs.prefixes != rhs.prefixes {return false}
+    if lhs.sources != rhs.sources {return false}
+    if lhs.fingerprint != rhs.fingerprint {return false}
+    if lhs.job != rhs.job {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TimerStep"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}timer\0\u{1}state\0\u{1}kind\0")
 
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.timer) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._state) }()
+      case 3: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.timer.isEmpty {
+      try visitor.visitSingularStringField(value: self.timer, fieldNumber: 1)
+    }
+    try { if let v = self._state {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if self.kind != .advance {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_TimerStep, rhs: Format_TimerStep) -> Bool {
+    if lhs.timer != rhs.timer {return false}
+    if lhs._state != rhs._state {return false}
+    if lhs.kind != rhs.kind {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_TimerStep.Kind: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ADVANCE\0\u{1}REPAIR\0\u{1}CANCEL\0\u{1}ABANDON\0")
+}
+
+nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_TimerStep.protoMessageName + ".State"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{3}started_at\0\u{1}steps\0\u{1}cursor\0\u{1}version\0\u{3}completed_at\0\u{1}job\0")
+
   fileprivate class _StorageClass {
-    var _timer: String = String()
-    var _state: Format_TimerStep.State? = nil
-    var _kind: Format_TimerStep.Kind = .advance
+    var _sequence: UInt64 = 0
+    var _startedAt: Int64 = 0
+    var _steps: UInt64 = 0
+    var _cursor: Data? = nil
+    var _version: String = String()
+    var _completedAt: Int64 = 0
+    var _job: Format_JobState? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -2390,9 +2542,13 @@ nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._Me
     private init() {}
 
     init(copying source: _StorageClass) {
-      _timer = source._timer
-      _state = source._state
-      _kind = source._kind
+      _sequence = source._sequence
+      _startedAt = source._startedAt
+      _steps = source._steps
+      _cursor = source._cursor
+      _version = source._version
+      _completedAt = source._completedAt
+      _job = source._job
     }
   }
 
@@ -2411,9 +2567,13 @@ nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._Me
         // allocates stack space for every case branch when no optimizations are
         // enabled. https://github.com/apple/swift-protobuf/issues/1034
         switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._timer) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
-        case 3: try { try decoder.decodeSingularEnumField(value: &_storage._kind) }()
+        case 1: try { try decoder.decodeSingularUInt64Field(value: &_storage._sequence) }()
+        case 2: try { try decoder.decodeSingularInt64Field(value: &_storage._startedAt) }()
+        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._steps) }()
+        case 4: try { try decoder.decodeSingularBytesField(value: &_storage._cursor) }()
+        case 5: try { try decoder.decodeSingularStringField(value: &_storage._version) }()
+        case 6: try { try decoder.decodeSingularInt64Field(value: &_storage._completedAt) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._job) }()
         default: break
         }
       }
@@ -2426,99 +2586,47 @@ nonisolated extension Format_TimerStep: SwiftProtobuf.Message, SwiftProtobuf._Me
       // allocates stack space for every if/case branch local when no optimizations
       // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
       // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._timer.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._timer, fieldNumber: 1)
+      if _storage._sequence != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._sequence, fieldNumber: 1)
       }
-      try { if let v = _storage._state {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      if _storage._startedAt != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._startedAt, fieldNumber: 2)
+      }
+      if _storage._steps != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._steps, fieldNumber: 3)
+      }
+      try { if let v = _storage._cursor {
+        try visitor.visitSingularBytesField(value: v, fieldNumber: 4)
       } }()
-      if _storage._kind != .advance {
-        try visitor.visitSingularEnumField(value: _storage._kind, fieldNumber: 3)
+      if !_storage._version.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._version, fieldNumber: 5)
       }
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Format_TimerStep, rhs: Format_TimerStep) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._timer != rhs_storage._timer {return false}
-        if _storage._state != rhs_storage._state {return false}
-        if _storage._kind != rhs_storage._kind {return false}
-        return true
+      if _storage._completedAt != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._completedAt, fieldNumber: 6)
       }
-      if !storagesAreEqual {return false}
+      try { if let v = _storage._job {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
     }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Format_TimerStep.Kind: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ADVANCE\0\u{1}REPAIR\0\u{1}CANCEL\0\u{1}ABANDON\0")
-}
-
-nonisolated extension Format_TimerStep.State: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = Format_TimerStep.protoMessageName + ".State"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{3}started_at\0\u{1}steps\0\u{1}cursor\0\u{1}version\0\u{3}completed_at\0\u{1}job\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
-      case 2: try { try decoder.decodeSingularInt64Field(value: &self.startedAt) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.steps) }()
-      case 4: try { try decoder.decodeSingularBytesField(value: &self._cursor) }()
-      case 5: try { try decoder.decodeSingularStringField(value: &self.version) }()
-      case 6: try { try decoder.decodeSingularInt64Field(value: &self.completedAt) }()
-      case 7: try { try decoder.decodeSingularMessageField(value: &self._job) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.sequence != 0 {
-      try visitor.visitSingularUInt64Field(value: self.sequence, fieldNumber: 1)
-    }
-    if self.startedAt != 0 {
-      try visitor.visitSingularInt64Field(value: self.startedAt, fieldNumber: 2)
-    }
-    if self.steps != 0 {
-      try visitor.visitSingularUInt64Field(value: self.steps, fieldNumber: 3)
-    }
-    try { if let v = self._cursor {
-      try visitor.visitSingularBytesField(value: v, fieldNumber: 4)
-    } }()
-    if !self.version.isEmpty {
-      try visitor.visitSingularStringField(value: self.version, fieldNumber: 5)
-    }
-    if self.completedAt != 0 {
-      try visitor.visitSingularInt64Field(value: self.completedAt, fieldNumber: 6)
-    }
-    try { if let v = self._job {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_TimerStep.State, rhs: Format_TimerStep.State) -> Bool {
-    if lhs.sequence != rhs.sequence {return false}
-    if lhs.startedAt != rhs.startedAt {return false}
-    if lhs.steps != rhs.steps {return false}
-    if lhs._cursor != rhs._cursor {return false}
-    if lhs.version != rhs.version {return false}
-    if lhs.completedAt != rhs.completedAt {return false}
-    if lhs._job != rhs._job {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._sequence != rhs_storage._sequence {return false}
+        if _storage._startedAt != rhs_storage._startedAt {return false}
+        if _storage._steps != rhs_storage._steps {return false}
+        if _storage._cursor != rhs_storage._cursor {return false}
+        if _storage._version != rhs_storage._version {return false}
+        if _storage._completedAt != rhs_storage._completedAt {return false}
+        if _storage._job != rhs_storage._job {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

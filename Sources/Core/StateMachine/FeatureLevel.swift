@@ -20,6 +20,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     case version06 = 33
     /// The entry that begins a restored lineage names its revision. The alarm `dispute` exists.
     /// A lineage records its concession. Leaders send commit offers. Records can be compressed with LZ4.
+    /// A job records the prefixes that it derives.
     case version07 = 34
 
     package static let oldest = allCases[0]

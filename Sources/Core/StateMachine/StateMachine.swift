@@ -114,7 +114,7 @@ package final class StateMachine {
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
         let revisionBefore = store.currentRevision
-        let result = data.withUnsafeBytes { entry in
+        var result = data.withUnsafeBytes { entry in
             do throws(ApplyError) {
                 return try apply(entry, now: now)
             } catch {
@@ -126,6 +126,7 @@ package final class StateMachine {
         if changesKeys || result.error == nil, Command.isClientWrite(data, changesKeys: changesKeys) {
             lastWrite = ClientWrite(index: index, term: term, second: times.newestSecond)
         }
+        if changesKeys, !timers.maintained.isEmpty { checkDerivations(after: data, &result) }
         guard hasReadDamage else { return result }
         hasFailedOnDamage = result.error == .dataLoss
         return ApplyResult(error: .dataLoss, revision: result.revision, events: result.events)

@@ -35,7 +35,7 @@ package final class CredentialWorker: Sendable {
     package func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
         let box = Handover(
-            PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
+            try PolicyStoreView(node, times))
         worker.start(name: "credentials") { [self] in run(set, box.value) }
     }
 

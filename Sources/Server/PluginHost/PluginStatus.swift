@@ -18,6 +18,14 @@ extension HookStatus {
         lastConflictKey = counts.lastConflictKey.map(HookScope.shown)
         missed = table.missed[plugin.id]?.count ?? 0
         missedRevisions = table.missed[plugin.id]?.recent.suffix(Self.maxMissedRevisions).map(\.revision) ?? []
+        let prefixes = (plugin.shadowOf == nil ? plugin.derivations : []).flatMap { derivation in
+            derivation.prefixes.map {
+                Derived(
+                    prefix: String(decoding: $0, as: UTF8.self), state: derivation.state(in: table).rawValue,
+                    job: derivation.job)
+            }
+        }
+        derived = prefixes.isEmpty ? nil : prefixes
     }
 }
 

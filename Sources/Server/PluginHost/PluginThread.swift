@@ -103,7 +103,7 @@ package final class PluginThread: Sendable {
 
     /// Builds the VMs on the calling thread, so that an error stops the start of the node, then starts the thread.
     package func start(_ set: PluginSet) throws {
-        let view = PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written)
+        let view = try PolicyStoreView(node, times)
         let plugins = try prepare(set).value
         try plugins.start(storeView: view)
         let deliveries = EventDeliveries(

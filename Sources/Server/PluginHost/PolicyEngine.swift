@@ -43,6 +43,8 @@ package final class PolicyEngine: Sendable {
     package let conflicts = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.
     package let gateCount = Atomic(0)
+    /// Whether derived prefixes are being verified. That needs much memory, so only one call does it at a time.
+    package let isVerifying = Atomic(false)
     /// VMs of the current set that their event loops have not taken yet.
     private let spareChains = Mutex([SpareChain]())
     /// Serializes reloads. Otherwise quick reloads of the member's own plugins could outdate the slower load of a shared

@@ -93,6 +93,17 @@ enum PolicyMetrics {
                 name, .gauge, "How often keys have ended without the plugin's writes since a job last repaired that.")
             for id in subscribers { out.sample(name, labels: [("plugin", id)], Double(timers.missed[id]?.count ?? 0)) }
         }
+        if !set.derivations.isEmpty {
+            let name = "moonraft_plugin_derived_state"
+            out.family(name, .gauge, "1 for the state that a derived prefix has: building, ready or stale.")
+            for derivation in set.derivations {
+                let state = derivation.state(in: timers).rawValue
+                for prefix in derivation.prefixes.map({ String(decoding: $0, as: UTF8.self) }) {
+                    out.sample(
+                        name, labels: [("plugin", derivation.plugin), ("prefix", prefix), ("state", state)], 1.0)
+                }
+            }
+        }
         let jobs = set.plugins.flatMap { plugin in plugin.jobs.keys.sorted().map { (plugin: plugin.id, name: $0) } }
         if jobs.isEmpty { return }
         func gauge(_ name: String, _ help: String, _ value: (TimerState?) -> Double) {

@@ -29,13 +29,16 @@ package struct JobState: Equatable, Sendable, ProtobufRepresentable {
     /// The version of the plugin that began the last complete run; empty if there was none.
     package var completedVersion = ""
     package var isCancelled = false
-    /// Whether the plugin has not been enforced at some time since the run began. Its hooks have then missed writes.
+    /// Whether the hooks may have missed writes since the run began: the plugin was not enforced, or an entry has bypassed
+    /// the derivation.
     package var isOutdated = false
     /// Why the next step has failed; empty if it has not.
     package var failure = ""
     package var findingCount: UInt64 = 0
     /// A step carries only its own findings. The table adds them to those of the run.
     package var findings: [Finding] = []
+    /// What the run builds. Release 0.6 drops it, so it is nil below level 0.7.
+    package var derivation: Derivation?
 
     package init() {}
 
@@ -51,6 +54,7 @@ package struct JobState: Equatable, Sendable, ProtobufRepresentable {
         isOutdated = proto.isOutdated
         failure = proto.failure
         findingCount = proto.findingCount
+        derivation = proto.hasDerivation ? Derivation(proto: proto.derivation) : nil
         findings = proto.findings.map { Finding(key: Array($0.key), text: $0.text) }
     }
 
@@ -64,6 +68,7 @@ package struct JobState: Equatable, Sendable, ProtobufRepresentable {
             $0.isOutdated = isOutdated
             $0.failure = failure
             $0.findingCount = findingCount
+            if let derivation { $0.derivation = derivation.proto }
             $0.findings = findings.map { finding in
                 .with {
                     $0.key = .init(finding.key)

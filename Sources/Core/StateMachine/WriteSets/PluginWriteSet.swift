@@ -29,6 +29,8 @@ package struct PluginWriteSet: Equatable, Sendable {
     package var isRetry = false
     /// The plugins that should have seen the keys that the command ends, and have not.
     package var missedBy: [String] = []
+    /// The derivations whose hooks have seen all that the command does to their sources.
+    package var seenBy: [Derivation.Fingerprint] = []
 
     package init() {}
 
@@ -48,6 +50,7 @@ package struct PluginWriteSet: Equatable, Sendable {
             writer.uint64(6, reservationMilliseconds)
             writer.bool(7, isRetry)
             for plugin in missedBy { writer.message(8, Array(plugin.utf8)) }
+            for fingerprint in seenBy { writer.message(9, fingerprint) }
         }
     }
 
@@ -68,10 +71,20 @@ package struct PluginWriteSet: Equatable, Sendable {
             case 6: reservationMilliseconds = try reader.uint64(tag)
             case 7: isRetry = try reader.bool(tag)
             case 8: missedBy.append(try reader.text(tag))
+            case 9: seenBy.append(try reader.slice(tag).array)
             default: try reader.skip(tag)
             }
         }
         guard endsLease || (writes.count <= Self.maxWrites && reads.count <= Self.maxReads) else { throw .malformed }
+    }
+
+    /// Decodes only ``seenBy``.
+    static func seenBy(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> [Derivation.Fingerprint] {
+        var fingerprints: [Derivation.Fingerprint] = []
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            if tag.field == 9 { fingerprints.append(try reader.slice(tag).array) } else { try reader.skip(tag) }
+        }
+        return fingerprints
     }
 }
 

@@ -96,6 +96,8 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
     package private(set) var states: [String: TimerState] = [:]
     /// By the id of the binding.
     package private(set) var missed: [String: MissedEnds] = [:]
+    /// The derivations of the jobs that are not outdated, in the order of their names. Apply asks for them after each write.
+    private(set) var maintained: [Derivation] = []
 
     package init() {}
 
@@ -116,7 +118,7 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
         if states[step.timer] == nil, states.count >= Self.maxTimers,
             let oldest = states.min(by: { ($0.value.startedAt, $0.key) < ($1.value.startedAt, $1.key) })
         {
-            states[oldest.key] = nil
+            setState(nil, of: oldest.key)
         }
         var state = step.state
         if let last = states[step.timer], let job = last.job, job.run == state.job?.run {
@@ -130,11 +132,29 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
                 state.job?.findings = Array(findings.prefix(JobState.maxFindings))
             }
         }
-        states[step.timer] = state
+        setState(state, of: step.timer)
         if step.kind == .repair || step.kind == .abandon, let job = state.job {
             let plugin = String(step.timer.prefix { $0 != "/" })
             missed[plugin] = missed[plugin]?.after(job.revision, dropsUnlisted: step.kind == .abandon)
         }
+    }
+
+    /// It counts as a step, so a step that is on its way cannot overwrite it.
+    mutating func markOutdated(_ job: String) {
+        var state = states[job]
+        state?.sequence &+= 1
+        state?.job?.isOutdated = true
+        setState(state, of: job)
+    }
+
+    private mutating func setState(_ state: TimerState?, of timer: String) {
+        states[timer] = state
+        maintained.removeAll { $0.job == timer }
+        guard let job = state?.job, !job.isOutdated, let derivation = job.derivation, derivation.job == timer else {
+            return
+        }
+        maintained.append(derivation)
+        maintained.sort { $0.job < $1.job }
     }
 
     mutating func note(_ end: MissedEnds.End, missedBy plugin: String) {

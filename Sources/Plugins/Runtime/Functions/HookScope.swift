@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftStateMachine
 
 /// The state of the running hook: the request, the caller, and the hook's warnings and annotations. One ``HookChain``
 /// or ``EventHooks`` owns it, and the host functions of its VMs use it.
@@ -42,6 +43,8 @@ package final class HookScope {
     var tracksReads = false
     /// The tracked reads of all hooks of the request.
     var reads: ReadSet?
+    /// The derivations whose plugins have seen all that the request does to their sources.
+    package internal(set) var seenBy: [Derivation.Fingerprint] = []
     /// The writes of other requests that tracked reads see; nil if they see only applied ones.
     var pending: PendingWrites?
     /// The writes of earlier scripts that the running hook sees, because it writes the same keys.

@@ -77,6 +77,7 @@ package final class HookChain {
         fileprivate let preconditions: [RequestPreconditions.Item]
         fileprivate let reads: ReadSet?
         fileprivate let pending: PendingWrites?
+        fileprivate let seenBy: [Derivation.Fingerprint]
         package let sideEffects: SideEffects
         package let records: [DecisionRecord]
         /// The state that the suspended hook keeps for its next run.
@@ -173,6 +174,7 @@ package final class HookChain {
         if set.tracksReads {
             scope.pending = pending
             sideEffects = earlier ?? SideEffects()
+            scope.seenBy = []
         }
         scope.hasReadIndex = hasReadIndex
         resumed = nil
@@ -216,7 +218,7 @@ package final class HookChain {
     package func suspend() -> Suspension {
         Suspension(
             position: stop, preconditions: preconditions, reads: scope.reads, pending: scope.pending,
-            sideEffects: sideEffects, records: records, replay: scope.replay)
+            seenBy: scope.seenBy, sideEffects: sideEffects, records: records, replay: scope.replay)
     }
 
     /// Resumes a request after its read index. The next run of the suspended chain begins with the suspended hook.
@@ -226,6 +228,7 @@ package final class HookChain {
         start = suspension.position
         preconditions = suspension.preconditions
         records = suspension.records
+        scope.seenBy = suspension.seenBy
         resumed = suspension.replay
     }
 
@@ -254,6 +257,7 @@ package final class HookChain {
 
     /// Runs the `admit_validate` hooks on the final ops.
     package func validate(_ request: PluginRequest, _ identity: PluginIdentity) -> Decision {
+        if !set.derivations.isEmpty, let rejection = foreignWriteRejection(request) { return .deny(rejection) }
         guard set.selects(request).contains(.admitValidate) else { return .allow }
         return run(.admitValidate, request, identity)
     }
@@ -372,6 +376,9 @@ package final class HookChain {
         if case .failed(_, _, isExcused: true) = outcome { link.breaker.failed(now: clock.monotonic()) }
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
         keepsChanges = ruling.keepsChanges
+        if mayChange, !set.derivations.isEmpty, link.plugin.mode == .enforce, case .allowed = outcome {
+            noteSeen(by: link.plugin, in: hook, before: before)
+        }
         carryOut(ruling, hook, link, &warnings)
         // The keys end anyway, and `missingSubscribers` names the plugin. But it may have rejected what another one has added.
         let isIgnored = scope.request.isForced && !scope.request.added.contains(where: link.plugin.covers)
@@ -505,9 +512,11 @@ package final class HookChain {
                 plugin: plugin.label, hook: hook, verdict: verdict,
                 microseconds: UInt32(clamping: (vm?.lastNanoseconds ?? 0) / 1000), detail: detail))
     }
+}
 
-    // MARK: - End
+// MARK: - End
 
+extension HookChain {
     /// Runs the `shutdown` hooks. Do not use the object afterwards.
     package func shutdown() {
         for (plugin, vm) in zip(set.plugins, vms) {

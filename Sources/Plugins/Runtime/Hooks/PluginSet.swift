@@ -13,6 +13,8 @@ package final class PluginSet: Sendable {
     package let hasAuthn: Bool
     /// Whether a request may be evaluated again because of a conflict.
     let tracksReads: Bool
+    /// What the enforced plugins derive.
+    package let derivations: [Derivation]
     /// The plugins that this member binds in its own configuration. One that the shared set binds too is not in `plugins`,
     /// and runs again when a later set lacks it.
     package let own: [LoadedPlugin]
@@ -132,6 +134,7 @@ package final class PluginSet: Sendable {
             }
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
+        derivations = plugins.filter { $0.mode == .enforce }.flatMap(\.derivations)
         tracksReads = plugins.contains { !$0.trackedHooks.isDisjoint(with: $0.hooks) }
         var hooksByRPC: [HookSet] = []
         var matchers: [Matcher] = []
@@ -152,6 +155,8 @@ package final class PluginSet: Sendable {
                 hooks.formUnion(own)
                 if plugin.prefixes.isEmpty { matcher.always.formUnion(own) }
                 for prefix in plugin.prefixes { matcher.prefixes.append((prefix, own)) }
+                // A client's write below a derived prefix must reach the stage that rejects it.
+                if own.contains(.admitMutate) { matcher.prefixes += plugin.derived.map { ($0.prefix, .admitValidate) } }
             }
             if environment.auditRule == .any && (rpc == .txn || rpc.changesState) {
                 // A write passes here even if no plugin is bound to it, because it is rejected then.

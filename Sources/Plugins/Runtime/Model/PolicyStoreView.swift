@@ -2,6 +2,7 @@
 
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftStateMachine
 
 /// Reads for the plugins of one thread.
 package class PolicyStoreView: PluginStoreView {
@@ -9,6 +10,8 @@ package class PolicyStoreView: PluginStoreView {
     private let reader: any RecordReader
     private let times: (Int64) -> (after: Double?, before: Double)
     private var hasReadDamage = false
+    /// The replicated state of jobs. Without a cluster, derived prefixes count as ready.
+    package var timers: (() -> TimerTable)?
 
     /// - Parameter written: when a revision was written, as in ``written(_:)``.
     package init(
@@ -106,7 +109,9 @@ package class PolicyStoreView: PluginStoreView {
     /// Only the leader knows the remaining time.
     package func lease(_ id: Int64) -> PluginLease.Lookup { .unknown }
 
-    package func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { .ready }
+    package func state(of derived: DerivedPrefix, plugin: String) -> DerivedState {
+        timers.map { derived.state(in: $0(), plugin: plugin) } ?? .ready
+    }
 
     private func read(
         _ key: [UInt8], _ rangeEnd: [UInt8], into writer: inout ByteWriter,

@@ -53,11 +53,13 @@ extension TimerState {
     ///
     /// - Parameter now: milliseconds since 1970.
     package static func beginningJob(
-        after last: TimerState?, version: String, arguments: [UInt8] = [], revision: Int64, now: Int64
+        after last: TimerState?, version: String, arguments: [UInt8] = [], building derivation: Derivation? = nil,
+        revision: Int64, now: Int64
     ) -> TimerState {
         var job = JobState()
         job.run = (last?.job?.run ?? 0) &+ 1
         job.arguments = arguments
+        job.derivation = derivation
         job.revision = revision
         job.completedVersion = last?.job?.completedVersion ?? ""
         var state = TimerState()

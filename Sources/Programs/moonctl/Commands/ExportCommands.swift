@@ -99,7 +99,11 @@ struct ImportCommand: ClientCommand {
 
     func run() async throws(CommandError) {
         let session = try Session(self, printing: nil)
-        let pairs = try Self.parse(read(), prefix: Key(bytes: Data(prefix?.bytes ?? [])))
+        var pairs = try Self.parse(read(), prefix: Key(bytes: Data(prefix?.bytes ?? [])))
+        if let first = pairs.first {
+            var derived = await DerivedKeyFilter(session, askingAbout: first.key.bytes)
+            pairs.removeAll { derived.omits($0.key.bytes) }
+        }
         var rest = pairs[...]
         var skipped = 0
         while let first = rest.first {

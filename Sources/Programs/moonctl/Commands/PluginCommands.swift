@@ -15,7 +15,9 @@ struct PluginCommands: AsyncParsableCommand {
             CommandGroup(name: "Local", subcommands: LocalPluginCommands.all),
             CommandGroup(
                 name: "Cluster",
-                subcommands: PluginSetCommands.all + [PluginRun.self, PluginErrors.self, PluginLiveScan.self]),
+                subcommands: PluginSetCommands.all + [
+                    PluginRun.self, PluginVerify.self, PluginErrors.self, PluginLiveScan.self,
+                ]),
             CommandGroup(name: "Member", subcommands: [Bound.self, Status.self, Reload.self]),
         ])
 

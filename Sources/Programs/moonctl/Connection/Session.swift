@@ -45,12 +45,12 @@ final class Session: Sendable {
     /// Makes a call as the user in the options. If it fails, the command ends with `code`.
     func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message, failure code: ExitStatus = .error,
-        describe: (String) -> String = { $0 }
+        timeout: Duration? = nil, describe: (String) -> String = { $0 }
     ) async throws(CommandError) -> Response {
         try await authenticate()
         do throws(CallError) {
             let (response, completion) = try await channel.call(
-                method.adjusted(for: request), request.encoded(), .init(timeout: options.commandTimeout))
+                method.adjusted(for: request), request.encoded(), .init(timeout: timeout ?? options.commandTimeout))
             for warning in completion.warnings { warn("Warning: plugin \(warning)") }
             return try Response(decoding: response)
         } catch {

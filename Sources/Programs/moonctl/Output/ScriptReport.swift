@@ -26,6 +26,9 @@ enum ScriptReport {
         {
             lines.append("hooks of \(id): \(text)")
         }
+        for derived in members.first?.derived ?? [] {
+            lines.append("derived prefix \(GoText.quote(derived.prefix)): \(derived.state). Its job is \(derived.job).")
+        }
         if let status = members.first(where: { $0.missed > 0 }) {
             let revisions = status.missedRevisions.suffix(5).map(String.init).joined(separator: ", ")
             lines.append(

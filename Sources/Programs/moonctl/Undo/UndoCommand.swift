@@ -78,7 +78,10 @@ struct UndoCommand: ClientCommand {
                 hint: "If that is intended, add --other-cluster.")
         }
         let previewRevision = previewedAt ?? now.header.revision
-        var plan = UndoPlan(now: try await previewedKeys(session) ?? now.kvs, then: then.kvs)
+        let previewed = try await previewedKeys(session) ?? now.kvs
+        var derived = await DerivedKeyFilter(session, askingAbout: range.key)
+        var plan = UndoPlan(
+            now: previewed.filter { !derived.omits($0.key) }, then: then.kvs.filter { !derived.omits($0.key) })
         let rules = UndoPlan.LeaseRules(includesLive: liveLeases, makesPermanent: withoutLeases)
         plan.applyLeaseRules(rules, ended: try await expired(plan.leases, session))
         plan.omitChanges(after: previewRevision)

@@ -196,7 +196,7 @@ final class HookEvaluation {
         let missing = missingSubscribers
         guard
             hasChangedOperations || script != nil || request.isForced || !missing.isEmpty || chain.reads != nil
-                || chain.requestPreconditions != nil
+                || chain.requestPreconditions != nil || isSeenByDerivations
         else {
             return nil
         }
@@ -218,7 +218,15 @@ final class HookEvaluation {
             draft = draft ?? PluginWriteSet()
             draft?.missedBy = missing
         }
+        if isSeenByDerivations {
+            draft = draft ?? PluginWriteSet()
+            draft?.seenBy = chain.scope.seenBy
+        }
         return draft?.leases.isEmpty == false ? rewrite(message) : nil
+    }
+
+    private var isSeenByDerivations: Bool {
+        !chain.scope.seenBy.isEmpty && request.ops.contains { $0.kind == .put || $0.kind == .deleteRange }
     }
 
     /// The plugins that do not see the keys which this request ends: it is forced, or their failure policy is open.

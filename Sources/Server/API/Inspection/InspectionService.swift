@@ -75,6 +75,11 @@ final class InspectionService {
             let times = context.status.replicated.times.withLock { $0 }
             if wanted.time > 0 {
                 response.addPoint(at: wanted.time, times, now: secondsSince1970())
+                for derivation in request.path.gate?.engine.holder.current.derivations ?? [] {
+                    for prefix in derivation.prefixes {
+                        response.derivedPrefixes[String(decoding: prefix, as: UTF8.self)] = derivation.plugin
+                    }
+                }
                 return respond(request, response, about: range)
             }
             let versions = range.key.withUnsafeBytes {

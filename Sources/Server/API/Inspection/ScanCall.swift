@@ -36,6 +36,7 @@ final class ScanCall {
                 throw RPCStatus(
                     .notFound, "moonraft: no plugin has the id \"\(HookScope.shown(Array(wanted.plugin.utf8)))\"")
             }
+            if wanted.verifyDerived { return try VerifyCall.serve(request, gate, plugin: wanted.plugin) }
             ScanCall(request, gate, wanted).run()
         }
     }

@@ -22,8 +22,7 @@ final class PolicyGate {
         self.engine = engine
         self.context = context
         conflicts = ConflictQueue(context)
-        view = PolicyStoreView(
-            store: context.node.store, reader: try context.node.makeReader(), written: engine.times.written)
+        view = try PolicyStoreView(context.node, engine.times)
         // Create this after everything that can fail, because the loop keeps a reference to it.
         outbox = AuditOutbox(
             engine.thread, context.loop, startID: engine.startID,

@@ -43,7 +43,8 @@ enum JobCall {
         } else {
             let state = TimerState.beginningJob(
                 after: last, version: plugin.version, arguments: Array(wanted.arguments.utf8),
-                revision: context.node.store.currentRevision, now: timeSince1970().wholeMilliseconds)
+                building: gate.derivation(builtBy: wanted.name), revision: context.node.store.currentRevision,
+                now: timeSince1970().wholeMilliseconds)
             step = TimerStep(timer: wanted.name, state: state)
         }
         response.run = step.state.job?.run ?? 0

@@ -97,13 +97,23 @@ final class TimerService {
     private func advance(_ job: Script, _ schedule: JobSchedule, _ table: TimerTable, now: Int64) {
         guard isFree(job.name, table) else { return }
         let last = table[job.name]
-        if job.plugin.mode == .enforce, schedule.isDue(after: last, version: job.plugin.version) {
+        let derivation = gate.derivation(builtBy: job.name)
+        let action = derivation?.action(after: last, now: now)
+        if action == .wait { return }
+        if job.plugin.mode == .enforce, action == .rebuild || schedule.isDue(after: last, version: job.plugin.version) {
             let revision = context.node.store.currentRevision
-            record(.beginningJob(after: last, version: job.plugin.version, revision: revision, now: now), of: job)
+            record(
+                .beginningJob(
+                    after: last, version: job.plugin.version, building: derivation, revision: revision, now: now),
+                of: job)
         } else if var state = last?.following, state.job != nil, state.cursor != nil {
             state.steps &+= 1
             if schedule.repairs == .each { return repairNextMiss(job, state, table.missed[job.plugin.id], now: now) }
-            run(TimerStep(timer: job.name, state: state, kind: schedule.repairs == .all ? .repair : .advance), of: job)
+            // A plugin that has a job for its missed ends may need them for more than its derived keys.
+            let repairsAll =
+                schedule.repairs == .all
+                || (derivation != nil && job.plugin.jobs.values.allSatisfy { $0.repairs == nil })
+            run(TimerStep(timer: job.name, state: state, kind: repairsAll ? .repair : .advance), of: job)
         }
     }
 
@@ -202,5 +212,12 @@ final class TimerService {
         let cursor = HookScope.shown(state.cursor ?? [])
         state.job?.failure = failure.message + (cursor.isEmpty ? "" : " (at the cursor \"\(cursor)\")")
         path.propose(Command.step(TimerStep(timer: name, state: state), under: gate.activation)) { _ in }
+    }
+}
+
+extension PolicyGate {
+    /// What a run of this job builds, if the cluster can record that.
+    func derivation(builtBy job: String) -> Derivation? {
+        context.status.featureLevel >= .version07 ? plugins.set.derivations.first { $0.job == job } : nil
     }
 }

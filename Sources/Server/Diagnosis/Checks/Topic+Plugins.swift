@@ -127,6 +127,26 @@ extension Topic {
                     ])
             ]),
         Topic(
+            title: "Derived keys are not ready",
+            checks: [
+                Check(
+                    name: "derived-not-ready", severity: .warning,
+                    advice:
+                        "The leader rebuilds them. If that does not end, see whether the job fails or begins again.",
+                    command: "moonctl plugin status",
+                    detector: .anyMember { member in
+                        member.metrics.now["moonraft_plugin_derived_state"].filter { $0.key["state"] != "ready" }.map {
+                            "The derived prefix \($0.key["prefix"] ?? "") is \($0.key["state"] ?? "")."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftDerivedKeysNotReady", .warning, for: "15m",
+                            #"max by (job, plugin) (moonraft_plugin_derived_state{state!="ready"}) > 0"#,
+                            summary: "The derived keys of the plugin {{ $labels.plugin }} are not ready.")
+                    ])
+            ]),
+        Topic(
             title: "Members have different plugins",
             checks: [
                 Check(

@@ -1,0 +1,74 @@
+// Property: apply marks a derivation as outdated whenever its keys change in an entry that its hook has not seen.
+
+import MoonraftMVCC
+import Testing
+
+@testable import MoonraftStateMachine
+
+@Suite struct DerivationTests {
+    private let machine = Machine.atNewestLevel()
+    private let derivation = Derivation(
+        job: "p/build", prefixes: [bytes("i/")], sources: [bytes("u/")], fingerprint: [1])
+
+    init() { _ = machine.apply(step(1)) }
+
+    private func step(_ sequence: UInt64) -> [UInt8] {
+        var state = TimerState()
+        state.sequence = sequence
+        state.job = JobState()
+        state.job?.derivation = derivation
+        return Command.step(TimerStep(timer: derivation.job, state: state), under: 0)
+    }
+
+    private var isStale: Bool { machine.state.timers[derivation.job]?.job?.isOutdated == true }
+
+    private func write(_ key: String, by author: String, seenBy: [UInt8], lease: Int64 = 0) {
+        let result = machine.apply(Command.encode(kind: .txn, origin: .plugin, body: [])) {
+            $0.writes = [AddedWrite(author: author, key: bytes(key), value: [], lease: lease)]
+            $0.seenBy = [seenBy]
+        }
+        #expect(result.error == nil)
+    }
+
+    @Test(arguments: ["u/a", "i/a", "other"]) func aPlainPutMattersOnlyForItsKeys(key: String) {
+        machine.put(key, "1")
+        #expect(isStale == (key != "other"))
+    }
+
+    @Test func onlyTheHookOfThePresentFingerprintCounts() {
+        write("u/a", by: "q", seenBy: [1])
+        #expect(!isStale)
+        write("u/a", by: "q", seenBy: [2])
+        #expect(isStale)
+    }
+
+    @Test(arguments: ["p", "q"]) func onlyItsPluginWritesADerivedKey(author: String) {
+        write("i/a", by: author, seenBy: [1])
+        #expect(isStale == (author == "q"))
+    }
+
+    @Test(arguments: [true, false]) func aDerivedKeyMayEndWithALeaseThatTheHookHasSeen(isSeen: Bool) {
+        machine.grant(7, ttl: 2)
+        write("i/a", by: "p", seenBy: [1], lease: 7)
+        _ = machine.apply(Command.leaseRevoke(id: 7)) { $0.seenBy = isSeen ? [[1]] : [] }
+        #expect(isStale != isSeen)
+    }
+
+    @Test func aStepOnItsWayCannotHideAnUnseenWrite() {
+        machine.put("u/a", "1")
+        #expect(machine.apply(step(2)).error == .timerStepTaken && isStale)
+    }
+
+    @Test func aMigrationMakesItStale() {
+        for action in [ImportStep.Action.begin, .records] {
+            var step = ImportStep(action: action, source: 77, run: 5)
+            step.revision = 9
+            _ = machine.apply(Command.encode(kind: .importData, origin: .core, body: step.proto.encoded))
+        }
+        #expect(isStale)
+    }
+
+    @Test func aRestartKeepsIt() throws {
+        #expect(try machine.restarted().state.timers.maintained == [derivation])
+    }
+}
