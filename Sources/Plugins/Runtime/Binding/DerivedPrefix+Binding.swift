@@ -1,27 +1,5 @@
 import MoonraftTOML
 
-/// Keys that one binding computes from other keys, such as an index or a total.
-package struct DerivedPrefix: Sendable, Equatable {
-    /// The longest prefix or source, in bytes.
-    static let maxBytes = 256
-
-    package let prefix: [UInt8]
-    package let sources: [[UInt8]]
-    /// The name of the job that rebuilds it.
-    package let job: String
-    /// Changes with the code and the configuration of the binding, and so with what it computes.
-    package let fingerprint: String
-}
-
-/// Whether a derived prefix agrees with its sources.
-package enum DerivedState: String, Sendable {
-    /// Its job is running.
-    case building
-    case ready
-    /// It may be wrong, and its job has not begun yet.
-    case stale
-}
-
 extension DerivedPrefix {
     /// The derived prefixes of a binding.
     ///
@@ -54,8 +32,8 @@ extension DerivedPrefix {
             // A hook does not see its own writes, so none of its derived prefixes can be a source of another.
             let others = sources + all[..<position].map(\.prefix) + [ScriptCall.keyPrefix]
             if let other = KeyMatch.firstPrefix(of: others, overlapping: [derived.prefix]) {
-                return
-                    "the derived prefix \"\(HookScope.shown(derived.prefix))\" overlaps \"\(HookScope.shown(other))\""
+                let names = [derived.prefix, other].map { String(decoding: $0, as: UTF8.self) }
+                return "the derived prefix \"\(names[0])\" overlaps \"\(names[1])\""
             }
         }
         return nil
