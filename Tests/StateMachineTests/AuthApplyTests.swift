@@ -118,6 +118,32 @@ import Testing
         expect(nil, Txn(then: [.txn(Txn(then: [.delete(Delete("d"))]))]))
     }
 
+    // MARK: External users
+
+    private func external(_ name: AuthName, _ roles: String..., at revision: UInt64 = .max) -> Caller {
+        Caller(user: name, revision: revision, externalRoles: ExternalRoles(roles))
+    }
+
+    @Test func anExternalUserHasTheRolesInItsEntry() {
+        let machine = machine()
+        #expect(machine.put(Put("a"), as: external("ann", "unknown", "u")).error == nil)
+        #expect(machine.put(Put("a"), as: external("ann", "root")).error == nil)
+        for caller in [external("ann"), external("ann", "v"), external("root"), external("u", "u")] {
+            #expect(machine.put(Put("a"), as: caller).error == .permissionDenied)
+        }
+        let checked = external("ann", "u", at: machine.state.auth.revision)
+        machine.apply(Command.roleDelete("u", caller: machine.root))
+        #expect(machine.put(Put("a"), as: checked).error == .permissionDenied)
+    }
+
+    @Test func anExternalUserLosesItsLeaseWithItsRole() {
+        let machine = machine()
+        machine.apply(Command.leaseGrant(id: 1, ttlSeconds: 60, caller: external("ann", "u")))
+        #expect(machine.put(Put("a", lease: 1), as: external("ann", "u")).error == nil)
+        #expect(machine.apply(Command.leaseRevoke(id: 1, caller: external("ann", "v"))).error == .permissionDenied)
+        #expect(machine.apply(Command.leaseRevoke(id: 1, caller: external("ann", "u"))).error == nil)
+    }
+
     // MARK: Leases
 
     @Test func aLeaseBelongsToItsOwnerAndToWhoMayWriteItsKeys() {

@@ -83,8 +83,8 @@ import Testing
         #expect(machine.state.leaseIDs(for: "writer") == [1, 2])
         machine.enableAuth()
         let users: [AuthName] = ["root", "reader", "partial", "writer", "stranger"]
-        #expect(users.filter { machine.state.leaseIDs(for: $0) == [1, 2] } == ["root", "reader"])
-        #expect(users.filter { machine.state.mayUse(lease: 2, by: $0) } == ["root", "writer"])
+        #expect(users.filter { machine.state.leaseIDs(for: Principal(name: $0)) == [1, 2] } == ["root", "reader"])
+        #expect(users.filter { machine.state.mayUse(lease: 2, by: Principal(name: $0)) } == ["root", "writer"])
     }
 
     /// As in etcd, each key of a lease is one delete, and several make a transaction.

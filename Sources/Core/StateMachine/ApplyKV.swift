@@ -5,7 +5,7 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyPut(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Principal?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body, as: PutRequestView.init)
         try RequestCheck.put(request)

@@ -26,7 +26,7 @@ extension StateMachine {
 
     /// Deletes a lease and its keys. The keys are deleted in key order and in one revision.
     func applyLeaseRevoke(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Principal?
     ) throws(ApplyError) -> ApplyResult {
         let id = try NumberFields(body)[1]
         try checkLease(id, requester)
@@ -103,9 +103,9 @@ extension StateMachine {
     ///
     /// - Parameter user: nil while authentication is off.
     /// - Returns: nil without that permission.
-    package func leaseIDs(for user: AuthName?) -> [Int64]? {
+    package func leaseIDs(for user: Principal?) -> [Int64]? {
         guard auth.isEnabled, let user else { return leaseIDs() }
-        guard let permissions = auth.permissions(of: user) else { return nil }
+        guard let permissions = auth.permissions(for: user) else { return nil }
         let mayRead =
             permissions.isRoot
             || lessor.leases.values.allSatisfy { lease in

@@ -12,7 +12,7 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyTxn(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Principal?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body) { (bytes) throws(DecodeError) in
             try TxnRequestView(bytes)

@@ -26,7 +26,7 @@ final class Lease {
     var scriptKeys = ScriptKeys()
     /// A user who was last found to have write permission for all keys, at this auth revision. It avoids checking every
     /// key for each key that the user adds.
-    var writer: (user: AuthName, authRevision: UInt64)?
+    var writer: (user: Principal, authRevision: UInt64)?
 
     /// When the lease expires; `never` unless this member is the leader.
     var expiry = LeaseTime.never

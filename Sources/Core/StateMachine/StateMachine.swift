@@ -155,7 +155,7 @@ package final class StateMachine {
         return try applyIfPreconditionsHold(command, nil, requester, now)
     }
 
-    func carryOut(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime) throws(ApplyError)
+    func carryOut(_ command: Command.Parts, _ requester: Principal?, _ now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
         switch command.kind {
@@ -163,7 +163,7 @@ package final class StateMachine {
         case .deleteRange: try applyDeleteRange(command.body, command.origin)
         case .txn: try applyTxn(command.body, command.origin, requester)
         case .compact: try applyCompact(command.body)
-        case .leaseGrant: try applyLeaseGrant(command.body, owner: requester?.name ?? "", now: now)
+        case .leaseGrant: try applyLeaseGrant(command.body, owner: requester?.leaseOwner ?? "", now: now)
         case .leaseRevoke: try applyLeaseRevoke(command.body, command.origin, requester)
         case .leaseCheckpoint: try applyLeaseCheckpoint(command.body, now: now)
         case .alarm: try applyAlarm(command.body, command.origin)

@@ -74,6 +74,9 @@ final class ClientTLS: Sendable {
                     fullHandshakes.add(1, ordering: .relaxed)
                 }
                 if namesClients, let name = peer.commonName { client.verified(certificateName: name) }
+                if namesClients, let id = peer.spiffeID {
+                    client.identify(as: WorkloadCertificate(spiffeID: id.uri, expires: id.expires))
+                }
             }
             return [transport.makeHandler()]
         }

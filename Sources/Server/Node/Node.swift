@@ -390,7 +390,7 @@ package final class Node: Sendable {
     /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this
     /// member.
     package func leaseAccess(
-        _ id: Int64, user: AuthName, _ waiter: any ResponseWaiter<Bool>, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, user: Principal, _ waiter: any ResponseWaiter<Bool>, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
     }
@@ -403,7 +403,7 @@ package final class Node: Sendable {
     /// Users and roles. `status.replicated.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 
-    package func leases(for user: AuthName?, _ waiter: any ResponseWaiter<[Int64]?>) -> Bool {
+    package func leases(for user: Principal?, _ waiter: any ResponseWaiter<[Int64]?>) -> Bool {
         mailbox.offer(.leases(for: user, waiter))
     }
 

@@ -97,8 +97,10 @@ package final class PolicyEngine: Sendable {
         node.subscribe(to: holder.current.keySubscriptions)
         try thread.start(holder.current)
         try worker.start(holder.current, node, times)
-        // Request hooks depend on both, so a stalled disk must not stop them.
-        thread.watchdog.start { [times, node, environment] in
+        holder.current.refreshKeySets()
+        // Request hooks depend on these, so a stalled disk must not stop them.
+        thread.watchdog.start { [times, node, environment, holder] in
+            holder.current.refreshKeySets()
             if let revision = node.trustedRevision { times.note(revision, now: timeSince1970().inSeconds) }
             environment.rates.share()
         }
@@ -213,6 +215,7 @@ package final class PolicyEngine: Sendable {
         }
         guard isInUse else { return false }
         worker.replace(loaded.set)
+        loaded.set.refreshKeySets()
         changeHandler()
         return true
     }

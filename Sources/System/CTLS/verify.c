@@ -3,6 +3,7 @@
 #include <openssl/x509v3.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 #include "internal.h"
 
@@ -113,6 +114,28 @@ int ctls_peer_has_hosts(const ctls_session *session) {
     }
     GENERAL_NAMES_free(names);
     return found;
+}
+
+int ctls_peer_uri(const ctls_session *session, char *out, size_t capacity, double *expires) {
+    X509 *leaf = session->context->verifies ? SSL_get0_peer_certificate(session->ssl) : NULL;
+    struct tm end = {0};
+    if (!leaf || !ASN1_TIME_to_tm(X509_get0_notAfter(leaf), &end)) return 0;
+    *expires = (double)timegm(&end);
+    GENERAL_NAMES *names = X509_get_ext_d2i(leaf, NID_subject_alt_name, NULL, NULL);
+    int count = 0, is_copied = 0;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (name->type != GEN_URI) continue;
+        count++;
+        const unsigned char *text = ASN1_STRING_get0_data(name->d.uniformResourceIdentifier);
+        size_t length = (size_t)ASN1_STRING_length(name->d.uniformResourceIdentifier);
+        if (length == 0 || length >= capacity || memchr(text, 0, length)) continue;
+        memcpy(out, text, length);
+        out[length] = 0;
+        is_copied = 1;
+    }
+    GENERAL_NAMES_free(names);
+    return count == 1 && is_copied;
 }
 
 int ctls_peer_host_name(const ctls_session *session, int index, char *out, size_t capacity) {

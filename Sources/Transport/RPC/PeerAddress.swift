@@ -6,6 +6,7 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
     package let socketAddress: SocketAddress?
     /// See ``ServerCall/certificateName``.
     package var certificateName: String?
+    package var workload: WorkloadCertificate?
     /// Whether the client came through the Unix socket that only the operator can open.
     package internal(set) var isAdminSocket = false
 
@@ -40,5 +41,17 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
         let host = Self.withoutMapping(socketAddress.ipAddress ?? "?")
         let port = socketAddress.port.map(String.init) ?? "?"
         return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+    }
+}
+
+/// A verified client certificate with a SPIFFE id. It is a class, so that a ``PeerAddress`` stays cheap to copy.
+package final class WorkloadCertificate: Sendable {
+    package let spiffeID: String
+    /// Seconds since 1970.
+    package let expires: Double
+
+    package init(spiffeID: String, expires: Double) {
+        self.spiffeID = spiffeID
+        self.expires = expires
     }
 }

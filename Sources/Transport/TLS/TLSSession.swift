@@ -113,7 +113,17 @@ final class TLSSession: @unchecked Sendable {
         TLSPeer(
             commonName: ctls_peer_name(handle).exactText, protocolName: ctls_protocol(handle).exactText,
             version: String(cString: ctls_version_name(handle)), cipher: String(cString: ctls_session_cipher(handle)),
-            isResumed: ctls_is_resumed(handle) != 0)
+            isResumed: ctls_is_resumed(handle) != 0, spiffeID: spiffeID)
+    }
+
+    private var spiffeID: TLSPeer.SPIFFEID? {
+        withUnsafeTemporaryAllocation(of: CChar.self, capacity: TLSPeer.SPIFFEID.maxBytes + 1) { buffer in
+            var expires = 0.0
+            guard let start = buffer.baseAddress, ctls_peer_uri(handle, start, buffer.count, &expires) != 0,
+                let uri = String(validatingCString: start), uri.hasPrefix("spiffe://")
+            else { return nil }
+            return TLSPeer.SPIFFEID(uri: uri, expires: expires)
+        }
     }
 
     var certificate: TLSPeerCertificate { TLSPeerCertificate(handle: handle) }
@@ -121,6 +131,14 @@ final class TLSSession: @unchecked Sendable {
 
 /// What is known about the other side after the handshake.
 package struct TLSPeer: Sendable, Equatable {
+    package struct SPIFFEID: Sendable, Equatable {
+        static let maxBytes = 2048
+
+        package let uri: String
+        /// The end of the certificate, in seconds since 1970.
+        package let expires: Double
+    }
+
     /// The common name of its verified certificate; nil if none was requested or the certificate has none.
     package let commonName: String?
     /// The protocol that ALPN negotiated.
@@ -128,6 +146,8 @@ package struct TLSPeer: Sendable, Equatable {
     package let version: String
     package let cipher: String
     package let isResumed: Bool
+    /// Set if it is the only URI of a verified certificate.
+    package let spiffeID: SPIFFEID?
 }
 
 /// The verified certificate of a peer, for further checks on the handshake thread.

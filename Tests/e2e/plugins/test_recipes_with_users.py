@@ -4,7 +4,6 @@ Method: one cluster has users and roles of its own. Another one trusts an identi
 """
 
 import json
-import signal
 import time
 from contextlib import ExitStack
 
@@ -164,7 +163,5 @@ def test_log_in_with_the_companys_identity_provider(tmp_path, binary):
 
         renewed = token(publish_key(tmp_path, "new"), "shop")
         for member in cluster.list():
-            assert told(member, "KV.Put", b"/shop/a", renewed) == BAD_TOKEN
-            member.signal(signal.SIGHUP)
             eventually(lambda: told(member, "KV.Put", b"/shop/a", renewed) is None, 20)
             assert told(member, "KV.Put", b"/shop/a", seller) == BAD_TOKEN

@@ -179,3 +179,42 @@ test("secrets reach no log", function(t)
   p:authn({ token = "hunter2hunter2" })
   for _, line in ipairs(p:logs()) do t.falsy(json.encode(line):find("hunter2", 1, true)) end
 end)
+
+test("groups and users map to roles of the cluster, in the forms that providers send", function(t)
+  local p = auth(t, { jwt = { {
+    keys = t.keyset{ { kid = "a", alg = "ES256" } },
+    group_roles = { ops = { "root" }, ["shop-*"] = { "shop" } }, user_roles = { bob = { "shop", "audit" } },
+  } } })
+  local function roles(user, groups)
+    local claims = { sub = user, groups = groups, exp = 1700000600, nbf = json.null }
+    local found = p:authn({ token = t.jwt{ kid = "a", alg = "ES256", claims = claims } })
+    t.equal(found.external, true)
+    return table.concat(found.roles, " ")
+  end
+  local many = { "ops" }
+  for i = 2, 500 do many[i] = "shop-" .. i end
+  t.equal(roles("ann", many), "root shop")
+  t.equal(roles("ann", "ops"), "root")
+  t.equal(roles("ann", "former ops"), "")
+  t.equal(roles("ann", { "root", "bob", 7 }), "")
+  t.equal(roles("ops", nil), "")
+  t.equal(roles("bob", json.null), "audit shop")
+end)
+
+test("a token as the password keeps its user and its expiry", function(t)
+  local p = auth(t, { jwt = { { keys = t.keyset{ { kid = "a", alg = "ES256" } } } } })
+  local token = t.jwt{ kid = "a", alg = "ES256", claims = { sub = "ann", exp = 1700000600 } }
+  local found = p:authn({ user = "root", password = token })
+  t.equal({ found.user, found.expires }, { "ann", 1700000660 })
+end)
+
+test("only listed SPIFFE ids are known", function(t)
+  local p = auth(t, { spiffe_roles = { ["spiffe://a.org/shop/*"] = { "shop" } } })
+  t.equal(p:authn({ spiffe_id = "spiffe://a.org/shop/api" }).roles, { "shop" })
+  t.equal(p:authn({ spiffe_id = "spiffe://a.org/shopping" }).verdict, "pass")
+end)
+
+test("keys are never discovered without TLS, nor used as shared secrets", function(t)
+  t.contains(t.load_error{ config = { jwt = { { issuer = "http://id.example.com" } } } }, "https")
+  t.contains(t.load_error{ config = { jwt = { { issuer = "https://id", algorithms = { "HS256" } } } } }, "HS")
+end)

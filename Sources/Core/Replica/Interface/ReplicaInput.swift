@@ -19,13 +19,13 @@ package enum ReplicaInput: Sendable {
     /// The response is nil if the lease does not exist.
     case leaseKeys(Int64, user: String, atMost: Int, any ResponseWaiter<LeaseKeys?>)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
-    case leaseAccess(Int64, user: AuthName, any ResponseWaiter<Bool>)
+    case leaseAccess(Int64, user: Principal, any ResponseWaiter<Bool>)
     /// Checks an entry against the applied state, without proposing it.
     /// The response is nil while the member installs a snapshot.
     case dryRun([UInt8], any ResponseWaiter<DryRunResult?>)
     /// The ids of all leases. The user is nil while authentication is off.
     /// The response is nil if the user lacks permission to list them.
-    case leases(for: AuthName?, any ResponseWaiter<[Int64]?>)
+    case leases(for: Principal?, any ResponseWaiter<[Int64]?>)
     /// The leases that expire next, as this member knows them.
     /// The response is nil unless this member is the leader.
     case nextLeases(Int, any ResponseWaiter<[EndingLease]?>)

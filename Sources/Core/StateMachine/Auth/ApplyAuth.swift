@@ -3,12 +3,6 @@
 import MoonraftKVCodec
 import MoonraftWire
 
-/// A user whose command is applied, or who asks about a lease.
-struct AuthorizedUser {
-    let name: AuthName
-    let permissions: UserPermissions
-}
-
 extension StateMachine {
     /// Rejects a client's command while authentication is on if its caller lacks permission. Commands of members and
     /// plugins always pass.
@@ -18,18 +12,21 @@ extension StateMachine {
     ///
     /// - Returns: the caller, for the lease checks; nil when nothing needs to be checked.
     /// - Throws: `userNameEmpty` without a caller, `sessionEnded`, `permissionDenied`.
-    func admit(_ command: Command.Parts) throws(ApplyError) -> AuthorizedUser? {
+    func admit(_ command: Command.Parts) throws(ApplyError) -> Principal? {
         guard auth.isEnabled, command.origin == .client, command.kind.requiredPermission != .none else { return nil }
         if command.caller.isEmpty { throw .userNameEmpty }
         let caller = try Caller(command.caller)
         if caller.user.isEmpty { throw .userNameEmpty }
-        guard let user = auth.users[caller.user], let permissions = auth.permissions(of: caller.user) else {
-            throw .permissionDenied
+        if caller.externalRoles == nil {
+            guard let user = auth.users[caller.user] else { throw .permissionDenied }
+            // The member that proposed it did not know yet that the session had ended.
+            if caller.revision < user.sessionsSince { throw .sessionEnded }
         }
-        // The member that proposed it did not know yet that the session had ended.
-        if caller.revision < user.sessionsSince { throw .sessionEnded }
-        if caller.revision != auth.revision { try permissions.check(command.kind, command.body) }
-        return AuthorizedUser(name: caller.user, permissions: permissions)
+        if caller.revision != auth.revision {
+            guard let permissions = auth.permissions(for: caller.principal) else { throw .permissionDenied }
+            try permissions.check(command.kind, command.body)
+        }
+        return caller.principal
     }
 
     func applyAuth(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {

@@ -25,6 +25,14 @@ package struct AuthState: Sendable, Equatable {
     /// Nil when there is no such user.
     package func permissions(of user: AuthName) -> UserPermissions? { permissionsByUser[user] }
 
+    /// Nil if the cluster has no such user, or if an external user has the name of one of its users.
+    package func permissions(for principal: Principal) -> UserPermissions? {
+        guard let names = principal.externalRoles?.names else { return permissions(of: principal.name) }
+        guard users[principal.name] == nil else { return nil }
+        return UserPermissions(
+            isRoot: names.contains(Self.root), permissions: names.flatMap { roles[$0]?.permissions ?? [] })
+    }
+
     package var sortedUsers: [AuthUser] { users.values.sorted { $0.name < $1.name } }
     package var sortedRoles: [AuthRole] { roles.values.sorted { $0.name < $1.name } }
 

@@ -3,7 +3,8 @@
 // same when the entry is applied, that check counts; otherwise every member checks again.
 //
 //   varint   the auth revision
-//   varint   the length of the name
+//   varint   the length of the rest
+//   bytes    only for an external user, from feature level 0.7: its `ExternalRoles`
 //   bytes    the name of the user
 
 import MoonraftKVCodec
@@ -13,20 +14,27 @@ package struct Caller: Hashable, Sendable {
     package var user: AuthName
     /// The auth revision at which the user's permissions were checked.
     package var revision: UInt64
+    /// Nil for a user of the cluster.
+    package var externalRoles: ExternalRoles?
 
-    package init(user: AuthName, revision: UInt64) {
+    package init(user: AuthName, revision: UInt64, externalRoles: ExternalRoles? = nil) {
         self.user = user
         self.revision = revision
+        self.externalRoles = externalRoles
     }
 
-    var encodedSize: Int {
-        let length = user.text.utf8.count
-        return varintSize(revision) + varintSize(UInt64(length)) + length
-    }
+    package var principal: Principal { Principal(name: user, externalRoles: externalRoles) }
+
+    private var length: Int { (externalRoles?.encoded.count ?? 0) + user.text.utf8.count }
+
+    var encodedSize: Int { varintSize(revision) + varintSize(UInt64(length)) + length }
 
     func write(to entry: inout RawCursor) {
         entry.varint(revision)
-        entry.varint(UInt64(user.text.utf8.count))
+        entry.varint(UInt64(length))
+        if let externalRoles {
+            for byte in externalRoles.encoded { entry.byte(byte) }
+        }
         for byte in user.text.utf8 { entry.byte(byte) }
     }
 
@@ -52,7 +60,15 @@ package struct Caller: Hashable, Sendable {
         var reader = ProtoReader(bytes)
         do throws(DecodeError) {
             revision = try reader.varint()
-            user = AuthName(try reader.text(ProtoTag(field: 0, wireType: 2)))
+            let tag = ProtoTag(field: 0, wireType: 2)
+            var ahead = reader
+            let rest = try ahead.slice(tag)
+            if rest.first == ExternalRoles.separator, let end = rest.lastIndex(of: ExternalRoles.separator) {
+                externalRoles = ExternalRoles(encoded: UnsafeRawBufferPointer(rebasing: rest[...end]))
+                user = AuthName(String(decoding: UnsafeRawBufferPointer(rebasing: rest[(end + 1)...]), as: UTF8.self))
+            } else {
+                user = AuthName(try reader.text(tag))
+            }
         } catch {
             throw .unknownCommand
         }

@@ -10,50 +10,49 @@ import MoonraftKVCodec
 
 extension StateMachine {
     /// A lease that does not exist is allowed for everyone, because the request itself then returns the correct error.
-    package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
+    package func mayUse(lease id: Int64, by user: Principal) -> Bool {
         guard auth.isEnabled else { return true }
-        guard let permissions = auth.permissions(of: user) else { return false }
-        return isShared(id) || mayUse(id, AuthorizedUser(name: user, permissions: permissions))
+        guard user.externalRoles != nil || auth.users[user.name] != nil else { return false }
+        return isShared(id) || mayUse(id, user)
     }
 
     /// Neither a renewal nor a further key affects the other keys of a shared lease, and the user has not chosen them.
     private func isShared(_ id: Int64) -> Bool { sharedLease(id) != nil || lessor.lease(id)?.isShared == true }
 
-    private func mayUse(_ id: Int64, _ requester: AuthorizedUser) -> Bool {
-        if id == 0 || requester.permissions.isRoot { return true }
-        guard let lease = lessor.lease(id) else { return true }
-        if lease.owner == requester.name, featureLevel < .version06 || !requester.permissions.mayWriteNothing {
+    private func mayUse(_ id: Int64, _ requester: Principal) -> Bool {
+        guard id != 0, let lease = lessor.lease(id) else { return true }
+        if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester { return true }
+        guard let permissions = auth.permissions(for: requester) else { return false }
+        if permissions.isRoot { return true }
+        if lease.owner == requester.leaseOwner, featureLevel < .version06 || !permissions.mayWriteNothing {
             return true
         }
-        if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester.name {
-            return true
-        }
-        let mayWriteAll = lease.guardedKeys(for: requester.name).allSatisfy { requester.permissions.allows(.write, $0) }
-        if mayWriteAll { lease.writer = (requester.name, auth.revision) }
+        let mayWriteAll = lease.guardedKeys(for: requester.name).allSatisfy { permissions.allows(.write, $0) }
+        if mayWriteAll { lease.writer = (requester, auth.revision) }
         return mayWriteAll
     }
 
     /// Checks the lease of a revocation.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLease(_ id: Int64, _ requester: AuthorizedUser?) throws(ApplyError) {
+    func checkLease(_ id: Int64, _ requester: Principal?) throws(ApplyError) {
         if let requester, !mayUse(id, requester) { throw .permissionDenied }
     }
 
     /// Checks the lease to which a put adds its key.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLease(of put: PutRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
+    func checkLease(of put: PutRequestView, _ requester: Principal?) throws(ApplyError) {
         if put.lease == 0 || !auth.isEnabled { return }
         if !isShared(put.lease) { try checkLease(put.lease, requester) }
         // The new key may be one that the other user may not write.
-        if let lease = lessor.lease(put.lease), lease.writer?.user != requester?.name { lease.writer = nil }
+        if let lease = lessor.lease(put.lease), lease.writer?.user != requester { lease.writer = nil }
     }
 
     /// Checks the leases of all puts, whichever branch will run.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLeases(_ txn: TxnRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
+    func checkLeases(_ txn: TxnRequestView, _ requester: Principal?) throws(ApplyError) {
         if !auth.isEnabled { return }
         for operations in [txn.success, txn.failure] {
             for operation in operations {
@@ -69,7 +68,7 @@ extension StateMachine {
     /// Checks the leases to which scripts attach keys for a caller. Call it before the first write.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLeases(of writes: [AddedWrite], _ requester: AuthorizedUser?) throws(ApplyError) {
+    func checkLeases(of writes: [AddedWrite], _ requester: Principal?) throws(ApplyError) {
         guard requester != nil, featureLevel >= .version06 else { return }
         for write in writes where write.lease != 0 && !isShared(write.lease) {
             // If the key or its cause is on the lease already, the write changes nobody's access.

@@ -8,7 +8,7 @@ extension StateMachine {
     ///
     /// - Parameter plan: nil if nothing has needed it yet.
     func applyIfPreconditionsHold(
-        _ command: Command.Parts, _ plan: WritePlan?, _ requester: AuthorizedUser?, _ now: LeaseTime
+        _ command: Command.Parts, _ plan: WritePlan?, _ requester: Principal?, _ now: LeaseTime
     ) throws(ApplyError) -> ApplyResult {
         if command.preconditions.isEmpty { return try carryOut(command, requester, now) }
         let (unmet, forbids) = try evaluate(command.preconditions, command.kind, command.body, plan)

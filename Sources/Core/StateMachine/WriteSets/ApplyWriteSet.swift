@@ -5,7 +5,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 
 extension StateMachine {
-    func applyWithWriteSet(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime)
+    func applyWithWriteSet(_ command: Command.Parts, _ requester: Principal?, _ now: LeaseTime)
         throws(ApplyError) -> ApplyResult
     {
         let writeSet = try PluginWriteSet(
@@ -110,7 +110,7 @@ extension StateMachine {
     }
 
     /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `permissionDenied`, `corrupt`, `noSpace`.
-    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts, _ requester: AuthorizedUser?)
+    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts, _ requester: Principal?)
         throws(ApplyError)
     {
         for lease in leases where lease.ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }

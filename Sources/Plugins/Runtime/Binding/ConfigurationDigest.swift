@@ -47,6 +47,7 @@ struct ConfigurationDigest: Sendable {
                 for item in items { add(item) }
             case .handle(let kind, let number) where kind == MOONRAFT_HANDLE_SECRET.int32:
                 add(references.secrets[Int(number) - 1], to: secrets)
+            case .handle(_, let number) where references.files[Int(number) - 1].isFollowed: add([], to: values)
             case .handle(_, let number):
                 let path = references.files[Int(number) - 1].path
                 // Loading the plugins fails for a required file that cannot be read.

@@ -5,7 +5,6 @@ import MoonraftLogging
 import MoonraftPluginSinks
 import MoonraftTOML
 import MoonraftText
-import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
@@ -59,7 +58,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// The numbers of the secrets that are placeholders, because only the members can read them.
     let placeholders: Set<Int>
     package let files: [ConfiguredFile]
-    let keySets: Mutex<KeySetCache>
+    let credentials: CredentialSources
     let sources: LuaSources
     let prefixes: [[UInt8]]
     private let authzRPCs: RPCSet
@@ -184,7 +183,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         }
         let series = previous.flatMap { $0.metrics.declarations == manifest.metrics ? $0.metrics : nil }
         metrics = series ?? MetricRegistry(manifest.metrics)
-        keySets = Mutex(KeySetCache())
+        credentials = CredentialSources(replacing: previous?.credentials)
         sources = LuaSources(package, libraries)
     }
 

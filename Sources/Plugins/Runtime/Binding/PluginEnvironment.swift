@@ -45,6 +45,7 @@ package struct PluginEnvironment: Sendable {
     package var idPrefix = ""
     /// Counts for `limit.take`, which all bindings share.
     package var rates = PluginRates()
+    package let keySetChanges = KeySetChanges()
     /// Opens a sink. Tests replace it with one in memory.
     package var openSink: SinkFactory
     /// Throws if a sink to another system could not be opened.

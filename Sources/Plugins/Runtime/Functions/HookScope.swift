@@ -26,6 +26,8 @@ package final class HookScope {
     /// Valid during `authn` only.
     package var password: [UInt8]?
     package var token: [UInt8]?
+    /// A key set that could not verify the credential, and is being refreshed.
+    var pendingKeys: FollowedKeys?
     package var metadata: [(name: String, value: String)] = []
     /// Valid during `audit` only.
     package var record: AuditRecord?

@@ -4,7 +4,7 @@ import CMoonraftLua
 /// they need. The VMs, the editor types and the list in docs/plugins/reference.md are generated from them.
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
-    case hookSkip, hookPure, hookRecords, hookChanges
+    case hookSkip, hookPure, hookCertificates, hookRecords, hookChanges
     case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
     case yamlDecode, yamlDecodeAll, yamlEncode, protobufDecode, protobufGet, protobufList, kubernetesObject
@@ -19,7 +19,7 @@ package enum HostFunction: Int32, CaseIterable {
     case leaseGet
     case jobReport
     case stateGet, stateSet, stateIncrement
-    case jwtKeys, jwtVerify, bcryptVerify
+    case jwtKeys, jwtDiscover, jwtVerify, bcryptVerify
     case sinkOpen, sinkWrite, sinkProblem, sinkRecords, recordsWrite, sinkChanges
     case secretEquals, secretLength, secretVerifyBcrypt, secretVerifySHA256, secretSHA256
     case filePath, fileRead
@@ -30,42 +30,6 @@ package enum HostFunction: Int32, CaseIterable {
     case recordDecisions, recordJSON, recordCount
     // Only in the driver VM of a test file.
     case test, testCall
-
-    /// What a call does besides computing its result. It matters for a hook that runs again from its beginning.
-    enum Footprint {
-        /// The hook waits here until the store has every acknowledged write.
-        case readsStore
-        /// The next run must not repeat the call. A hook that reads the store waits here too.
-        case sideEffect
-        /// The call leaves nothing behind that outlives the run, or no request hook can make it.
-        case none
-    }
-
-    /// This switch has no default, so the compiler asks about each new function.
-    var footprint: Footprint {
-        switch self {
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet, .kvPairs,
-            .opDeleted, .opPrevious, .kvState:
-            .readsStore
-        case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
-            .metricSet, .metricObserve, .logDebug, .logInfo, .logWarn, .logError:
-            .sideEffect
-        case .jobReport, .hookSkip, .hookPure, .hookRecords, .hookChanges, .jsonEncode, .jsonDecode, .jsonArray,
-            .jsonIsArray,
-            .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch,
-            .compiledFind, .compiledReplace, .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet,
-            .protobufList, .kubernetesObject, .base64Encode, .base64Decode, .hexEncode, .hexDecode, .hashSHA256,
-            .hashHMAC, .hashCRC32, .globMatch, .prefixOf, .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate,
-            .storeGet, .metricFromRecords, .kvPut, .kvDelete, .stateGet, .jwtKeys, .jwtVerify, .bcryptVerify, .sinkOpen,
-            .sinkWrite, .sinkProblem, .sinkRecords, .recordsWrite, .sinkChanges, .secretEquals, .secretLength,
-            .secretVerifyBcrypt, .secretVerifySHA256, .secretSHA256, .filePath, .fileRead, .requestWarn,
-            .requestAnnotate, .requestSetClass, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd,
-            .opSetLimit,
-            .opSetTTL, .opPut, .opDelete, .opRequire, .credentialMetadata, .recordDecisions, .recordJSON, .recordCount,
-            .test, .testCall:
-            .none
-        }
-    }
 }
 
 extension HostFunction {
@@ -88,6 +52,9 @@ extension HostFunction {
                 "hook", "pure", [.initialize], [.init("name", "\"authz\"|\"admit_validate\"")],
                 "The hook depends on its arguments and the configuration alone, so the node may cache its decisions."
             )
+        case .hookCertificates:
+            Definition(
+                "hook", "certificates", [.initialize], [], "authn also gets the SPIFFE ids of client certificates.")
         case .hookRecords:
             Definition(
                 "hook", "records", [.audit], [.init("rec", "moonraft.rec")], returns: ["boolean", "string?"],
@@ -327,6 +294,10 @@ extension HostFunction {
                 "jwt", "keys", [.initialize, .test],
                 [.init("source", "moonraft.file|moonraft.secret"), .init("options?", "{algorithms: string[]}")],
                 returns: ["moonraft.keys"], needs: .jwt, "A key set from a JWKS or PEM file, or a secret.")
+        case .jwtDiscover:
+            Definition(
+                "jwt", "discover", [.initialize], [.init("options", "table")], returns: ["moonraft.keys"], needs: .jwt,
+                "The key set of an OpenID issuer. It also needs the capability network.")
         case .jwtVerify:
             Definition(
                 "jwt", "verify", [.request, .procedure, .test],

@@ -80,6 +80,7 @@ final class HostFunctions {
         case .logWarn: try LogFunctions.log(.warning, call, context)
         case .logError: try LogFunctions.log(.error, call, context)
         case .hookSkip: try skipHook(try call.string(0, "name"))
+        case .hookCertificates: context.plugin.credentials.acceptsCertificates.store(true, ordering: .relaxed)
         case .hookPure:
             let name = try call.string(0, "name")
             guard let hook = PluginHook(name: name), LoadedPlugin.cacheable.contains(hook) else {
@@ -99,6 +100,7 @@ final class HostFunctions {
         case .filePath: call.push(try context.file(call, 0, "self").path)
         case .fileRead: try SecretFunctions.read(call, context)
         case .jwtKeys: try tokens.keys(call)
+        case .jwtDiscover: try tokens.discover(call)
         case .jwtVerify: try tokens.verify(call)
         case .bcryptVerify: try tokens.verifyBcrypt(context.secretOrBytes(call, 0, "secret"), call)
         case .secretVerifyBcrypt: try tokens.verifyBcrypt(context.secret(call, 0), call)

@@ -173,10 +173,10 @@ struct RemoteSinkOptions {
     }
 
     private func file(_ pair: LuaValue.Pair) throws(HostError) -> String {
-        guard case .handle(let kind, let number) = pair.value, kind == MOONRAFT_HANDLE_FILE.int32,
-            context.plugin.files.indices.contains(Int(number) - 1)
-        else { throw HostError("\(pair.key.described) must be a file of the configuration") }
-        return context.plugin.files[Int(number) - 1].path
+        guard let path = context.configuredPath(pair.value) else {
+            throw HostError("\(pair.key.described) must be a file of the configuration")
+        }
+        return path
     }
 
     /// The index of a string in a list of names.

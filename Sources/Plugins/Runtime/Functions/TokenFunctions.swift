@@ -1,16 +1,21 @@
 import CMoonraftLua
 import CMoonraftSupport
 import MoonraftCryptography
+import MoonraftText
 
 /// `jwt.*` and bcrypt. Confined to the VM's thread.
 final class TokenFunctions {
     static let maxBcryptCost = 14
     static let maxBcryptCalls = 2
-    private static let maxKeySets = 64
+
+    private enum Keys {
+        case fixed(JWTKeySet)
+        case followed(FollowedKeys)
+    }
 
     private let context: VMContext
     /// The key sets that scripts hold, by handle number from 1.
-    private var keySets: [JWTKeySet] = []
+    private var keySets: [Keys] = []
     /// bcrypt checks of the running call.
     private(set) var bcryptCalls = 0
 
@@ -20,46 +25,75 @@ final class TokenFunctions {
     func beginCall() { bcryptCalls = 0 }
 
     func keys(_ call: HostCall) throws(HostError) {
-        guard keySets.count < Self.maxKeySets else { throw HostError("more than \(Self.maxKeySets) key sets") }
-        var algorithms: Set<JWTAlgorithm>?
-        if !call.isNil(1) {
-            guard let pairs = call.any(1).pairs else { throw HostError("options must be a table") }
-            for pair in pairs {
-                guard pair.key.string == "algorithms", let names = pair.value.items else {
-                    throw HostError("the options are { algorithms = { … } }")
-                }
-                var set: Set<JWTAlgorithm> = []
-                for name in names {
-                    guard let text = name.string, let algorithm = JWTAlgorithm(rawValue: text) else {
-                        throw HostError("unknown algorithm \(name.described)")
-                    }
-                    set.insert(algorithm)
-                }
-                algorithms = set
-            }
+        let options = call.isNil(1) ? .map([]) : call.any(1)
+        guard let pairs = options.pairs else { throw HostError("options must be a table") }
+        guard pairs.allSatisfy({ $0.key.string == "algorithms" && $0.value.items != nil }) else {
+            throw HostError("the options are { algorithms = { … } }")
         }
-        let keys: JWTKeySet
-        do {
-            if call.isHandle(0, MOONRAFT_HANDLE_SECRET) {
-                keys = try JWTKeySet(secret: try context.secret(call, 0), algorithms: algorithms)
-            } else if call.isHandle(0, MOONRAFT_HANDLE_FILE) && !context.plugin.environment.isOnMember {
-                // Only the members have the file. Any key lets `init` continue.
-                keys = try JWTKeySet(secret: ConfigValues.placeholder(0), algorithms: [.hs256])
-            } else {
-                let path = try context.file(call, 0, "source").path
-                keys = try context.plugin.keySets.withLock { (cache) throws(JWTError) in
-                    try cache.load(path, algorithms) {
-                        context.plugin.log(
-                            .warning, "key set has keys that are skipped", [("file", path), ("reason", $0)])
-                    }
-                }
+        let algorithms = try Self.algorithms(options)
+        if call.isHandle(0, MOONRAFT_HANDLE_SECRET) {
+            try push(Self.fixed(context.secret(call, 0), algorithms), call)
+        } else if call.isHandle(0, MOONRAFT_HANDLE_FILE) && !context.plugin.environment.isOnMember {
+            // Only the members have the file. Any key lets `init` continue.
+            try push(Self.fixed(ConfigValues.placeholder(0), [.hs256]), call)
+        } else {
+            try push(follow(.file(context.file(call, 0, "source").path), algorithms), call)
+        }
+    }
+
+    func discover(_ call: HostCall) throws(HostError) {
+        guard context.plugin.manifest.capabilities.contains(.network) else {
+            throw HostError("jwt.discover needs the capability network")
+        }
+        let options = try DiscoveryOptions(call.any(0), context)
+        let algorithms = try Self.algorithms(call.any(0))
+        guard algorithms?.contains(where: \.isSymmetric) != true else {
+            throw HostError("published keys cannot be used with HS algorithms")
+        }
+        try push(follow(.issuer(options.issuer), algorithms, client: options.client), call)
+    }
+
+    private static func algorithms(_ options: LuaValue) throws(HostError) -> Set<JWTAlgorithm>? {
+        guard let given = options["algorithms"] else { return nil }
+        guard let names = given.items else { throw HostError("algorithms must be an array") }
+        var algorithms: Set<JWTAlgorithm> = []
+        for name in names {
+            guard let text = name.string, let algorithm = JWTAlgorithm(rawValue: text) else {
+                throw HostError("unknown algorithm \(name.described)")
             }
-        } catch let error as JWTError {
-            throw HostError(error.message)
-        } catch let error as HostError {
-            throw error
+            algorithms.insert(algorithm)
+        }
+        return algorithms
+    }
+
+    private static func fixed(_ secret: [UInt8], _ algorithms: Set<JWTAlgorithm>?) throws(HostError) -> Keys {
+        do {
+            return .fixed(try JWTKeySet(secret: secret, algorithms: algorithms))
         } catch {
-            throw HostError("\(error)")
+            throw HostError(error.message)
+        }
+    }
+
+    private func follow(
+        _ source: FollowedKeys.Source, _ algorithms: Set<JWTAlgorithm>?, client: LoginProvider.Client? = nil
+    ) throws(HostError) -> Keys {
+        let plugin = context.plugin
+        let member = plugin.environment
+        let environment = FollowedKeys.Environment(
+            plugin: plugin.id, directory: member.keepsState ? member.sinkDirectory : nil, changes: member.keySetChanges,
+            monotonic: member.clock.monotonic, log: member.log)
+        do {
+            return .followed(
+                try plugin.credentials.follow(
+                    source, algorithms: algorithms, client: client, environment))
+        } catch {
+            throw HostError(error.message)
+        }
+    }
+
+    private func push(_ keys: Keys, _ call: HostCall) throws(HostError) {
+        guard keySets.count < CredentialSources.maxKeySets else {
+            throw HostError("more than \(CredentialSources.maxKeySets) key sets")
         }
         keySets.append(keys)
         call.push(.handle(kind: MOONRAFT_HANDLE_KEYS.int32, number: Int32(keySets.count)))
@@ -72,12 +106,31 @@ final class TokenFunctions {
         var options = JWTOptions()
         if !call.isNil(2) { options = try Self.jwtOptions(call.any(2)) }
         call.charge(200 + token.count)
-        do {
-            let claims = try keySets[number - 1].verify(token, options, now: context.clock.now())
+        do throws(JWTError) {
+            let claims =
+                switch keySets[number - 1] {
+                case .fixed(let keys): try keys.verify(token, options, now: context.clock.now())
+                case .followed(let keys): try verify(token, keys, options)
+                }
             call.push(LuaValue(claims))
         } catch {
             call.pushNil()
             call.push(error.message)
+        }
+    }
+
+    private func verify(_ token: [UInt8], _ keys: FollowedKeys, _ options: JWTOptions) throws(JWTError) -> JSONValue {
+        func isFrom(_ issuer: String?) -> Bool { issuer == nil || JWTKeySet.unverifiedIssuer(of: token) == issuer }
+        guard isFrom(keys.issuer?.url) else { throw JWTError("the issuer is not accepted") }
+        let current = keys.current
+        do throws(JWTError) {
+            guard let current else { throw .noKey }
+            return try current.verify(token, options, now: context.clock.now())
+        } catch {
+            // A new key may have no id, or that of the old one.
+            let mayHaveNewKey = (error == .noKey || error == .wrongSignature) && isFrom(options.issuer)
+            if mayHaveNewKey, keys.demandKeys(newerThan: current) { context.scope.pendingKeys = keys }
+            throw error
         }
     }
 

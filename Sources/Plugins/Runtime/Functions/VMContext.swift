@@ -85,6 +85,14 @@ package final class VMContext {
         return plugin.secrets[Int(number) - 1]
     }
 
+    /// The file of the configuration that a value refers to.
+    func configuredPath(_ value: LuaValue) -> String? {
+        guard case .handle(MOONRAFT_HANDLE_FILE.int32, let number) = value,
+            plugin.files.indices.contains(Int(number) - 1)
+        else { return nil }
+        return plugin.files[Int(number) - 1].path
+    }
+
     /// Whether a value refers to a secret that only the members can read.
     func isPlaceholder(_ value: LuaValue) -> Bool {
         guard case .handle(MOONRAFT_HANDLE_SECRET.int32, let number) = value else { return false }

@@ -10,12 +10,17 @@ extension HookChain {
         identityHolds = 0
         scope.password = nil
         scope.token = nil
+        scope.pendingKeys = nil
+        var asked = links[0]
         switch request.credential {
         case .password(_, let password):
             guard role == .worker else { return .needsWorker }
             scope.password = password
         case .login(let login): return checkAgain(login, request)
+        case .certificate:
+            asked.removeAll { !$0.plugin.credentials.acceptsCertificates.load(ordering: .relaxed) }
         case .token(let token):
+            tokens.follow(set.environment.keySetChanges)
             let key = TokenCache.key(token, request)
             if let known = tokens.find(key, now: clock.now()) {
                 identityHolds = known.until
@@ -31,13 +36,17 @@ extension HookChain {
         }
         scope.metadata = request.metadata
         show(request)
-        for link in links[0] {
+        for link in asked {
             let outcome =
                 link.shadows.isEmpty
                 ? authenticateOne(link.plugin, link.vm, request, cacheKey)
                 : authenticateWithShadows(link, request, cacheKey)
+            if case .deny? = outcome, request.canWaitForKeys, let keys = scope.pendingKeys { return .needsKeys(keys) }
             if let outcome { return outcome }
         }
+        if request.canWaitForKeys, let keys = scope.pendingKeys { return .needsKeys(keys) }
+        // An unknown certificate is no error: its common name may be a user, or anonymous callers may have access.
+        if case .certificate = request.credential { return .pass }
         if let last = links[0].last { logRejection(last.plugin, request, "no plugin knows it") }
         return .pass
     }
@@ -78,6 +87,7 @@ extension HookChain {
         var fields = [("hook", PluginHook.authn.name)]
         switch request.credential {
         case .password(let user, _): fields += [("kind", "password"), ("user", HookScope.shown(Array(user.utf8)))]
+        case .certificate(let id, _): fields += [("kind", "certificate"), ("user", HookScope.shown(Array(id.utf8)))]
         case .token: fields.append(("kind", "token"))
         case .login(let login): fields += [("kind", "session"), ("user", login.user)]
         }
@@ -97,6 +107,9 @@ extension HookChain {
             scope.setText(MOONRAFT_TEXT_CREDENTIAL, "session")
             scope.setText(MOONRAFT_TEXT_CREDENTIAL_USER, login.user)
             scope.set(MOONRAFT_INT_TOKEN, Int64(SecretNumber.token))
+        case .certificate(let id, _):
+            scope.setText(MOONRAFT_TEXT_CREDENTIAL, "certificate")
+            scope.setText(MOONRAFT_TEXT_CREDENTIAL_USER, id)
         case .token:
             scope.setText(MOONRAFT_TEXT_CREDENTIAL, "token")
             scope.set(MOONRAFT_INT_TOKEN, Int64(SecretNumber.token))
@@ -125,7 +138,7 @@ extension HookChain {
             case .table(let value):
                 // The store may change at any moment, so an identity that depends on it is only kept if the plugin asks
                 // for it.
-                let (identity, cacheSeconds) = try Self.identity(
+                let (identity, cacheSeconds) = try PluginIdentity.read(
                     value, request, by: plugin, cached: scope.notes.hasRead ? 0 : 60)
                 let now = clock.now()
                 if let expires = identity.expires, expires <= now {
@@ -151,60 +164,5 @@ extension HookChain {
             logRejection(plugin, request, error.message)
             return .deny(text: "\(plugin.id): \(error.message)")
         }
-    }
-
-    private static func identity(
-        _ value: LuaValue, _ request: AuthnRequest, by plugin: LoadedPlugin, cached: Double
-    ) throws(PluginVM.Failure) -> (PluginIdentity, cacheSeconds: Double) {
-        func bad(_ text: String) -> PluginVM.Failure {
-            PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
-        }
-        var user = ""
-        var roles: [String] = []
-        var expires: Double?
-        var cache = cached
-        var session: [UInt8] = []
-        for pair in value.pairs ?? [] {
-            switch pair.key.string {
-            case "user":
-                guard let text = pair.value.string, text.utf8.count <= 256 else {
-                    throw bad("user must be a string of at most 256 bytes")
-                }
-                user = text
-            case "roles":
-                guard let items = pair.value.items, items.count <= 64 else {
-                    throw bad("roles must be an array of at most 64")
-                }
-                for item in items {
-                    guard let role = item.string, role.utf8.count <= 256 else { throw bad("roles must be strings") }
-                    roles.append(role)
-                }
-            case "expires":
-                guard let number = pair.value.number, number.isFinite else { throw bad("expires must be a number") }
-                expires = number
-            case "session":
-                guard let bytes = pair.value.bytes, (1...256).contains(bytes.count) else {
-                    throw bad("session must be a string of 1 to 256 bytes")
-                }
-                session = bytes
-            case "cache":
-                guard let number = pair.value.number, number >= 0 else {
-                    throw bad("cache must be a number, not negative")
-                }
-                cache = min(number, 3600)
-            default: throw bad("unknown field \(pair.key.described)")
-            }
-        }
-        guard !user.isEmpty else { throw bad("user is missing") }
-        var login: PluginLogin?
-        if case .password = request.credential {
-            login = PluginLogin(
-                token: "", plugin: plugin.id, fingerprint: plugin.loginFingerprint, user: user, roles: roles,
-                expires: expires,
-                session: session)
-        }
-        let identity = PluginIdentity(
-            user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires, login: login)
-        return (identity, cache)
     }
 }

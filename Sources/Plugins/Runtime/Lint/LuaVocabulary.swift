@@ -182,7 +182,7 @@ struct LuaVocabulary {
 
     private static func field(_ name: String, of kind: String) -> LuaShape {
         if kind == "cred" {
-            if name == "kind" { return .choice("cred.kind", ["password", "token", "session"]) }
+            if name == "kind" { return .choice("cred.kind", ["password", "token", "session", "certificate"]) }
             return name == "user" ? .string : .object("secret")
         }
         if let values = choices[name] { return .choice("\(kind).\(name)", values) }

@@ -30,6 +30,8 @@ package enum Decision: Sendable, Equatable {
         case turn
         /// A new evaluation, in which `authz` also sees the keys of the leases that scripts have chosen.
         case chosenLeases
+        /// The refresh of a key set that could not verify the caller's token.
+        case signingKeys
     }
 
     package static let allow = Decision.allow(warnings: [])

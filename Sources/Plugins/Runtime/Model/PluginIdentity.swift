@@ -30,12 +30,15 @@ package final class PluginIdentity: Sendable {
     package let source: Source
     /// Seconds since 1970 after which the identity must not be used; nil if it never expires.
     package let expires: Double?
-    /// What all members must know to accept a token for this identity, apart from the token. Set only after a password.
+    /// Whether `roles` are roles of the cluster, so that the caller needs no user there.
+    package let isExternal: Bool
+    /// What all members must know to accept a token for this identity. Set only after a password. Its token is empty, unless
+    /// the password is itself the token.
     package let login: PluginLogin?
 
     package init(
         user: String = "", roles: [String] = [], peer: String = "", certificate: String = "", source: Source = .none,
-        expires: Double? = nil, login: PluginLogin? = nil
+        expires: Double? = nil, isExternal: Bool = false, login: PluginLogin? = nil
     ) {
         self.user = user
         self.roles = roles
@@ -43,6 +46,7 @@ package final class PluginIdentity: Sendable {
         self.certificate = certificate
         self.source = source
         self.expires = expires
+        self.isExternal = isExternal
         self.login = login
     }
 }
@@ -54,10 +58,22 @@ package struct AuthnRequest: Sendable {
         case token([UInt8])
         /// The token of a login, which may have been made under earlier plugins.
         case login(PluginLogin)
+        case certificate(spiffeID: String, expires: Double)
+
+        /// The identity ends then at the latest, whatever the hook says.
+        package var expires: Double? {
+            switch self {
+            case .password, .token: nil
+            case .login(let login): login.expires
+            case .certificate(_, let expires): expires
+            }
+        }
     }
 
     package var credential: Credential
     package var peer = ""
+    /// Whether the outcome may be ``AuthnOutcome/needsKeys(_:)``.
+    package var canWaitForKeys = false
     /// Request metadata with lower-case names; `authorization` and `token` are never shown to plugins.
     package var metadata: [(name: String, value: String)] = []
 
@@ -75,4 +91,6 @@ package enum AuthnOutcome: Sendable {
     case needsWorker
     /// A hook reads the store, which may not have all acknowledged writes yet. Retry after a read index.
     case needsReadIndex
+    /// No plugin has accepted the credential, but its key may be new. Retry when these keys have been refreshed.
+    case needsKeys(FollowedKeys)
 }

@@ -60,7 +60,7 @@ extension ConfigSchema {
             return .integer(Int64(bytes))
         case .file:
             guard let text = value.string, !text.utf8.contains(0) else { throw expected("the path of a file") }
-            return try values.addFile(text, fail)
+            return try values.addFile(text, isFollowed: isFollowed, fail)
         case .array(let items):
             guard let array = value.array else { throw expected("an array") }
             try check(Double(array.count), "items", fail)

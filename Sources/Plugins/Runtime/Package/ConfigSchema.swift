@@ -29,6 +29,8 @@ package struct ConfigSchema: Sendable {
 
     package let kind: Kind
     let isSecret: Bool
+    /// See ``ConfiguredFile/isFollowed``.
+    let isFollowed: Bool
     package let isRequired: Bool
     let defaultValue: TOMLValue?
     /// Limits of the number, of seconds, or of the count of bytes or items.
@@ -39,6 +41,7 @@ package struct ConfigSchema: Sendable {
 
     private static let keys = [
         "type", "help", "required", "default", "min", "max", "enum", "pattern", "secret", "items", "fields", "values",
+        "followed",
     ]
     private static let kinds = [
         "string", "integer", "float", "boolean", "duration", "time", "size", "file", "array", "table", "map",
@@ -83,10 +86,13 @@ package struct ConfigSchema: Sendable {
         }
         let secret = try reader.boolean("secret") ?? false
         if secret, case .string = kind {} else if secret { throw reader.error("secret", "only a string can be secret") }
+        let followed = try reader.boolean("followed") ?? false
+        if case .file = kind {} else if followed { throw reader.error("followed", "only a file can be followed") }
         let required = try reader.boolean("required") ?? false
         if required && reader.table["default"] != nil { throw reader.error("default", "a required key has no default") }
         let schema = ConfigSchema(
-            kind: kind, isSecret: secret, isRequired: required, defaultValue: reader.table["default"],
+            kind: kind, isSecret: secret, isFollowed: followed, isRequired: required,
+            defaultValue: reader.table["default"],
             minimum: try bound(reader, "min", kind), maximum: try bound(reader, "max", kind),
             allowed: try reader.array("enum") ?? [], pattern: try reader.string("pattern"))
         if let pattern = schema.pattern {

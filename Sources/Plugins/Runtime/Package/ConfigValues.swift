@@ -40,14 +40,14 @@ package struct ConfigValues: Sendable {
     }
 
     mutating func addFile(
-        _ path: String, _ fail: (String) -> ConfigurationError
+        _ path: String, isFollowed: Bool, _ fail: (String) -> ConfigurationError
     ) throws(ConfigurationError) -> LuaValue {
         try checkConfined(path, fail)
         let full = path.hasPrefix("/") ? path : directory.isEmpty ? path : "\(directory)/\(path)"
         if isOnMember {
             if let error = FileReading.problem(full) { throw fail("\(full): \(error)") }
         }
-        files.append(ConfiguredFile(path: full))
+        files.append(ConfiguredFile(path: full, isFollowed: isFollowed))
         return .handle(kind: MOONRAFT_HANDLE_FILE.int32, number: Int32(files.count))
     }
 
@@ -89,4 +89,6 @@ package struct ConfigValues: Sendable {
 /// A file that the operator named in a plugin's configuration.
 package struct ConfiguredFile: Sendable, Hashable {
     package let path: String
+    /// Whether it changes while the plugin runs. Its content then is no part of the configuration that members compare.
+    let isFollowed: Bool
 }

@@ -39,6 +39,14 @@ final class WebhookClient: @unchecked Sendable {
         getenv(name).flatMap { $0.pointee == 0 ? nil : String(cString: $0) }
     }
 
+    /// - Parameter authorities: a file; empty for those of the system.
+    static func trust(_ authorities: String, _ curl: OpaquePointer) {
+        // OpenSSL's variables say where the system's authorities are, but libcurl does not read them.
+        let file = authorities.isEmpty ? variable("SSL_CERT_FILE") : authorities
+        let directory = authorities.isEmpty ? variable("SSL_CERT_DIR") : nil
+        if file != nil || directory != nil { moonraft_curl_trust_only(curl, file, directory) }
+    }
+
     private var judge: (any WebhookFormat)? { target.format.flatMap { $0.value.hasJudge ? $0.value : nil } }
 
     func cancel() { if let curl { moonraft_curl_cancel(curl) } }
@@ -79,10 +87,7 @@ final class WebhookClient: @unchecked Sendable {
             moonraft_curl_resolve(curl, "\(url.host):\(url.port):\(addresses.joined(separator: ","))")
         }
         let tls = target.delivery.tls
-        // OpenSSL's variables say where the system's authorities are, but libcurl does not read them.
-        let file = tls.authorities.isEmpty ? Self.variable("SSL_CERT_FILE") : tls.authorities
-        let directory = tls.authorities.isEmpty ? Self.variable("SSL_CERT_DIR") : nil
-        if file != nil || directory != nil { moonraft_curl_trust_only(curl, file, directory) }
+        Self.trust(tls.authorities, curl)
         if !tls.certificate.isEmpty { moonraft_curl_identify(curl, tls.certificate, tls.key) }
         moonraft_curl_limit_time(
             curl, max(1, Int(timeout / .milliseconds(1))), judge == nil ? Self.maxExplanationMilliseconds : 0)

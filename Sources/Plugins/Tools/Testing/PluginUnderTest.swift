@@ -261,8 +261,9 @@ final class PluginUnderTest {
             pairs = [("verdict", .text("identity")), ("user", .text(identity.user))]
             pairs.append(("roles", .array(identity.roles.map { .text($0) })))
             if let session = identity.login?.session, !session.isEmpty { pairs.append(("session", .string(session))) }
+            if identity.isExternal { pairs.append(("external", .boolean(true))) }
             if let expires = identity.expires { pairs.append(("expires", .number(expires))) }
-        case .pass, .needsWorker, .needsReadIndex: pairs = [("verdict", .text("pass"))]
+        case .pass, .needsWorker, .needsReadIndex, .needsKeys: pairs = [("verdict", .text("pass"))]
         case .deny: pairs = [("verdict", .text("deny"))]
         }
         if let record = owner.records.last {

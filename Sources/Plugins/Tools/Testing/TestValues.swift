@@ -126,12 +126,15 @@ enum TestValues {
 
     /// - Parameter plugin: the id of the binding, for a session.
     static func credential(_ value: LuaValue, _ peer: LuaValue, plugin: String) throws(HostError) -> AuthnRequest {
-        _ = try check(value, "the credential", ["user", "password", "token", "session", "metadata", "kind"])
+        _ = try check(
+            value, "the credential", ["user", "password", "token", "session", "spiffe_id", "metadata", "kind"])
         var request: AuthnRequest
         if let password = value["password"]?.bytes {
             request = AuthnRequest(.password(user: value["user"]?.string ?? "", password: password))
         } else if let token = value["token"]?.bytes {
             request = AuthnRequest(.token(token))
+        } else if let id = value["spiffe_id"]?.string {
+            request = AuthnRequest(.certificate(spiffeID: id, expires: .infinity))
         } else if let session = value["session"]?.bytes {
             let user = value["user"]?.string ?? ""
             request = AuthnRequest(

@@ -10,6 +10,14 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 
+/// The `authn` hooks of an event loop.
+protocol PluginAuthenticator: AnyObject {
+    /// The result for the credential of this call, if its connection has one that is still valid.
+    func knownCredential(_ call: ServerCall) -> KnownCredential?
+    /// Nil if a plugin must read the store, which it may only if this member is current.
+    func identify(_ call: ServerCall, isCurrent: Bool) -> Result<PluginIdentity, RPCStatus>?
+}
+
 /// Finds the user of each call and decides whether it may make its request. Confined to one event loop.
 final class AccessControl {
     /// The decision about a request, and its user if that is known.
@@ -28,26 +36,24 @@ final class AccessControl {
     private let node: Node
     /// Verifies tokens that the cluster signs. Nil if it issues simple tokens.
     private let signer: SignedTokens?
-    private let askPlugins: PluginLogin
+    private let plugins: (any PluginAuthenticator)?
+    /// Until the plugins have identified somebody, no connection has a ``KnownCredential`` with a user.
+    private var hasPluginUsers = false
     private let allowsAnonymousStatusAndKeepAlive: Bool
     private let passwordChangeEndsWatches: Bool
     private var auth = AuthState()
     /// `AuthState.activeRevision` of `auth`.
     private var revision: UInt64 = 0
-    private var users: [AuthName: SignedInUser] = [:]
+    private var users: [Principal: SignedInUser] = [:]
     private var byToken: [[UInt8]: CacheEntry] = [:]
     private var nextTokenSweep = Instant.distantPast
 
-    /// Asks the plugins about a token that the cluster has not issued. The flag says whether they may read the store.
-    /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
-    typealias PluginLogin = (_ call: ServerCall, _ isCurrent: Bool) -> String?
-
-    init(_ node: Node, _ options: APIOptions, askPlugins: @escaping PluginLogin) {
+    init(_ node: Node, _ options: APIOptions, _ plugins: (any PluginAuthenticator)?) {
         self.node = node
         signer = options.signedTokens
         allowsAnonymousStatusAndKeepAlive = options.allowsAnonymousStatusAndKeepAlive
         passwordChangeEndsWatches = options.passwordChangeEndsWatches
-        self.askPlugins = askPlugins
+        self.plugins = plugins
     }
 
     /// Whether requests need a user.
@@ -115,7 +121,7 @@ final class AccessControl {
     ) throws(RPCStatus) {
         guard let applied = node.appliedAuth.changed(since: caller?.revision ?? 0) else { return }
         guard let caller = caller ?? userIfKnown(call)?.caller else { throw RPCStatus(ApplyError.userNameEmpty) }
-        guard let user = SignedInUser(caller.user, applied), user.sessionsSince <= caller.revision else {
+        guard let user = SignedInUser(caller.principal, applied), user.sessionsSince <= caller.revision else {
             throw .invalidToken
         }
         if let rejection = user.rejection(method, message) { throw rejection }
@@ -128,7 +134,7 @@ final class AccessControl {
     func rejection(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
         guard isAuthEnabled else { return nil }
         guard let caller else { return RPCStatus(ApplyError.userNameEmpty) }
-        guard let user = user(caller.user),
+        guard let user = user(for: caller.principal),
             caller.revision >= (passwordChangeEndsWatches ? user.sessionsSince : user.createdAt)
         else { return .invalidToken }
         return user.mayRead(key, rangeEnd) ? nil : .permissionDenied
@@ -137,17 +143,19 @@ final class AccessControl {
     /// The user of an earlier request with its current permissions; nil if its session has ended since, because the
     /// user was deleted or its password was changed.
     func user(_ caller: Caller) -> SignedInUser? {
-        guard let user = user(caller.user), user.sessionsSince <= caller.revision else { return nil }
+        guard let user = user(for: caller.principal), user.sessionsSince <= caller.revision else { return nil }
         return user
     }
 
     /// A user with its current permissions; nil if there is no such user.
-    func user(_ name: AuthName) -> SignedInUser? {
+    func user(_ name: AuthName) -> SignedInUser? { user(for: Principal(name: name)) }
+
+    private func user(for principal: Principal) -> SignedInUser? {
         refresh()
-        if let known = users[name] { return known }
-        guard let user = SignedInUser(name, auth) else { return nil }
+        if let known = users[principal] { return known }
+        guard let user = SignedInUser(principal, auth) else { return nil }
         if users.count >= Self.maxRemembered { users = [:] }
-        users[name] = user
+        users[principal] = user
         return user
     }
 
@@ -186,7 +194,13 @@ final class AccessControl {
     }
 
     private func lookUp(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool) -> Result<SignedInUser, RPCStatus>? {
-        guard let token = Self.token(call) else { return certified(call) }
+        if hasPluginUsers, let user = plugins?.knownCredential(call)?.user, user.caller.revision == revision {
+            return .success(user)
+        }
+        guard let token = Self.token(call) else {
+            return call.workload == nil
+                ? certified(call) : askPlugins(call, isCurrent: isCurrent, else: certified(call))
+        }
         let now = Instant(call.loop.now)
         if let known = byToken[token], known.until > now { return .success(known.user) }
         let name: AuthName
@@ -202,10 +216,7 @@ final class AccessControl {
                 return user.map { .success($0) } ?? .failure(.invalidToken)
             }
         } else {
-            guard let found = askPlugins(call, isCurrent) else { return nil }
-            if found.isEmpty { return .failure(.invalidToken) }
-            // Not cached here, because the result may be valid only for this call. Plugins have their own cache.
-            return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
+            return askPlugins(call, isCurrent: isCurrent, else: .failure(.invalidToken))
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
         if byToken.count >= Self.maxRemembered || now >= nextTokenSweep {
@@ -215,6 +226,31 @@ final class AccessControl {
         }
         byToken[token] = CacheEntry(user: user, until: now + Self.rememberedTime)
         return .success(user)
+    }
+
+    /// Finds the user for a credential that the cluster has not issued; nil if a plugin must read the store first.
+    ///
+    /// - Parameter fallback: the result if the caller is anonymous to the plugins.
+    private func askPlugins(
+        _ call: ServerCall, isCurrent: Bool, else fallback: Result<SignedInUser, RPCStatus>
+    ) -> Result<SignedInUser, RPCStatus>? {
+        guard let plugins else { return fallback }
+        let found = plugins.identify(call, isCurrent: isCurrent)?.flatMap {
+            $0.user.isEmpty ? fallback : user(identifiedAs: $0)
+        }
+        if case .success(let user) = found {
+            hasPluginUsers = true
+            plugins.knownCredential(call)?.user = user
+        }
+        return found
+    }
+
+    func user(identifiedAs identity: PluginIdentity) -> Result<SignedInUser, RPCStatus> {
+        let name = AuthName(identity.user)
+        guard identity.isExternal else { return user(name).map { .success($0) } ?? .failure(.permissionDenied) }
+        guard node.status.featureLevel >= .version07 else { return .failure(.externalUsersNeedUpgrade) }
+        let user = user(for: Principal(name: name, externalRoles: ExternalRoles(identity.roles)))
+        return user.map { .success($0) } ?? .failure(.nameIsTaken)
     }
 
     /// Whether the call has a valid token of the cluster's users, as opposed to one that a plugin must check.
@@ -238,14 +274,9 @@ final class AccessControl {
     }
 }
 
-extension ServerCall {
-    /// The user that the connection authenticates: root on the admin socket, or the common name of a verified
-    /// certificate. A gateway uses its own certificate for all its clients, so its name is ignored.
-    var connectionUser: AuthName? {
-        if peer.isAdminSocket { return AuthState.root }
-        guard let name = certificateName, !name.isEmpty, !metadata.contains("grpcgateway-accept") else { return nil }
-        return AuthName(name)
-    }
-
-    var isRootByConnection: Bool { connectionUser == AuthState.root }
+extension RPCStatus {
+    fileprivate static let externalUsersNeedUpgrade = RPCStatus(
+        .failedPrecondition, "moonraft: users without an account in the cluster need feature level 0.7")
+    fileprivate static let nameIsTaken = RPCStatus(
+        .permissionDenied, "moonraft: the cluster has its own user of this name; delete it, or set user_prefix")
 }

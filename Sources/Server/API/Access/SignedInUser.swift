@@ -19,8 +19,10 @@ final class SignedInUser {
     let caller: Caller
 
     /// Nil if there is no such user.
-    init?(_ name: AuthName, _ auth: AuthState) {
-        guard let user = auth.users[name], let permissions = auth.permissions(of: name) else { return nil }
+    init?(_ principal: Principal, _ auth: AuthState) {
+        guard let permissions = auth.permissions(for: principal) else { return nil }
+        let name = principal.name
+        let user = auth.users[name] ?? AuthUser(name: name, roles: principal.externalRoles?.names ?? [])
         self.name = name
         nameText = name.text
         self.permissions = permissions
@@ -28,6 +30,6 @@ final class SignedInUser {
         roleNames = user.roles.map(\.text)
         sessionsSince = user.sessionsSince
         createdAt = user.createdAt
-        caller = Caller(user: name, revision: auth.revision)
+        caller = Caller(user: name, revision: auth.revision, externalRoles: principal.externalRoles)
     }
 }

@@ -19,6 +19,11 @@ extension Admission {
         case .readIndex: context.whenReadIndexIsApplied { resume($0.map(RPCStatus.init)) }
         case .readIndexIfPossible:
             context.whenReadIndexIsApplied(timeout: context.options.leaderWait) { resume($0.map(RPCStatus.init)) }
+        case .signingKeys:
+            guard let awaitedKeys, let gate = path.gate else {
+                preconditionFailure("a request to \(method) waits for signing keys, but has none")
+            }
+            gate.whenRefreshed(awaitedKeys) { resume(nil) }
         case .leaseKeys: findLeaseKeys(resume)
         case .lease:
             if isCurrent { return findLease(resume) }

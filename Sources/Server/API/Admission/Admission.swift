@@ -32,6 +32,8 @@ final class Admission {
     var script: ScriptRequest?
     /// Nil until a script's tracked reads matter.
     var attempts: Attempts?
+    /// The keys for which the request has waited, or waits.
+    private(set) var awaitedKeys: FollowedKeys?
 
     var path: RequestPath { request.path }
     var context: LoopContext { path.context }
@@ -60,13 +62,23 @@ final class Admission {
         while true {
             switch action {
             case .run(let check):
-                let decision = decide(check, message)
+                var decision = decide(check, message)
+                if case .deny(let status) = decision, mayGetKey(after: status) { decision = .wait(for: .signingKeys) }
                 action = state.decided(decision)
             case .wait(let dependency): return suspend(for: dependency, message, completion)
             case .admit: return finish(nil, message, completion)
             case .reject(let status): return finish(status, message, completion)
             }
         }
+    }
+
+    /// The first token after a rotation arrives before its key. A request waits for that once.
+    private func mayGetKey(after denial: RPCStatus) -> Bool {
+        guard let keys = path.gate?.pendingKeys.take(), awaitedKeys == nil, denial == .invalidToken else {
+            return false
+        }
+        awaitedKeys = keys
+        return true
     }
 
     private func suspend(
@@ -124,7 +136,7 @@ extension Decision.Dependency {
         switch self {
         case .readIndex, .readIndexIfPossible, .lease: .readIndex
         case .auditRecord: .audit
-        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases: .queue
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys: .queue
         }
     }
 }

@@ -112,7 +112,7 @@ final class DiagnosisService {
     private func trail(of call: ServerCall, inSession session: String) -> AuditTrail? {
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         switch sessions.proof(of: session) {
-        case .user(let caller): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
+        case .user(let caller, _): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
         case .plugins(let identity, _):
             let known = PluginIdentity(
                 user: identity.user, roles: identity.roles, peer: "\(call.peer)", source: .plugin)
@@ -143,9 +143,14 @@ final class DiagnosisService {
     }
 
     private func isValid(_ proof: EmergencySessions.Proof) -> Bool {
+        let now = timeSince1970().inSeconds
         switch proof {
-        case .user(let caller): return path.access.isAuthEnabled && path.access.user(caller)?.permissions.isRoot == true
-        case .plugins(_, let generation): return !path.access.isAuthEnabled && path.gate?.generation == generation
+        case .user(let caller, let expires):
+            return path.access.isAuthEnabled && path.access.user(caller)?.permissions.isRoot == true
+                && now < expires ?? .infinity
+        case .plugins(let identity, let generation):
+            return !path.access.isAuthEnabled && path.gate?.generation == generation
+                && now < identity.expires ?? .infinity
         }
     }
 
@@ -156,18 +161,23 @@ final class DiagnosisService {
     ) {
         let auth = context.node.auth
         let name = AuthName(login.name)
-        func asUser(_ name: AuthName) -> Result<EmergencySessions.Proof, RPCStatus> {
-            let proof = EmergencySessions.Proof.user(Caller(user: name, revision: auth.revision))
+        func asUser(_ caller: Caller, until expires: Double? = nil) -> Result<EmergencySessions.Proof, RPCStatus> {
+            let proof = EmergencySessions.Proof.user(caller, expires: expires)
             return isValid(proof) ? .success(proof) : .failure(.permissionDenied)
         }
         func askPlugins(else status: RPCStatus) {
             guard let gate = path.gate, gate.checksCredentials else { return done(.failure(status)) }
             let generation = gate.generation
+            let access = path.access
             gate.checkPassword(request.call, user: login.name, password: login.password, trail: request.trail) {
                 result in
                 done(
                     result.flatMap { identity, _ in
-                        if auth.isEnabled { return asUser(AuthName(identity.user)) }
+                        if auth.isEnabled {
+                            return access.user(identifiedAs: identity).flatMap {
+                                asUser($0.caller, until: identity.expires)
+                            }
+                        }
                         return gate.mayAdminister(identity)
                             ? .success(.plugins(identity, generation: generation)) : .failure(.permissionDenied)
                     })
@@ -176,7 +186,7 @@ final class DiagnosisService {
         guard auth.isEnabled else { return askPlugins(else: .authNotEnabled) }
         passwords.check(login.password, of: name, in: auth, for: request.call) { result in
             switch result {
-            case .success(true): done(asUser(name))
+            case .success(true): done(asUser(Caller(user: name, revision: auth.revision)))
             case .success where auth.users[name]?.hasPassword == true: done(.failure(.authenticationFailed))
             case .success: askPlugins(else: .authenticationFailed)
             case .failure(let status): done(.failure(status))

@@ -8,14 +8,19 @@ enum CallerIdentity {
     case known(PluginIdentity)
     case rejected(RPCStatus)
     /// The request must first wait for a read index: the hook reads the store, or this member may not know the login yet.
+    /// Or the key of the token is being fetched.
     case unread(PendingToken)
 }
 
 /// A token that waits for a read index. Its identity is determined once for all requests of the client.
 final class PendingToken {
-    let request: AuthnRequest
+    var request: AuthnRequest
     /// Nil until a plugin has checked the token.
     var identity: Result<PluginIdentity, RPCStatus>?
+    var awaitedKeys: FollowedKeys?
 
-    init(_ request: AuthnRequest) { self.request = request }
+    init(_ request: AuthnRequest, awaiting keys: FollowedKeys? = nil) {
+        self.request = request
+        awaitedKeys = keys
+    }
 }

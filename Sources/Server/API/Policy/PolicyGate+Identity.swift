@@ -7,13 +7,34 @@ import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftThreads
+import NIOCore
 
-extension PolicyGate {
+extension PolicyGate: PluginAuthenticator {
+    /// How long a request waits for the refresh of a key set, and how often it polls for that.
+    private static let keysTimeout = TimeAmount.seconds(3)
+    private static let keysInterval = TimeAmount.milliseconds(20)
+    /// How long a connection remembers that no plugin knows its certificate.
+    private static let unknownCertificateSeconds = 10.0
+
+    func identify(_ call: ServerCall, isCurrent: Bool) -> Result<PluginIdentity, RPCStatus>? {
+        refreshIfReloaded()
+        return resolve(identity(call), hasReadIndex: isCurrent)
+    }
+
     func identity(_ call: ServerCall) -> CallerIdentity {
-        if !plugins.set.hasAuthn || call.metadata.isEmpty { return .known(anonymous(call)) }
-        guard let token = Self.token(call) else { return .known(anonymous(call)) }
-        if let known = lastIdentity(call, token) { return .known(known) }
-        var request = AuthnRequest(.token(token))
+        guard plugins.set.hasAuthn else { return .known(anonymous(call)) }
+        if let known = knownCredential(call) { return .known(known.identity) }
+        let token = call.bearerToken.map { Array($0) }
+        var request: AuthnRequest
+        if let token {
+            request = AuthnRequest(.token(token))
+        } else if let workload = call.workload {
+            request = AuthnRequest(.certificate(spiffeID: workload.spiffeID, expires: workload.expires))
+        } else {
+            return .known(anonymous(call))
+        }
+        let epoch = generation &+ keySetChanges.count
+        request.canWaitForKeys = true
         request.peer = "\(call.peer)"
         request.metadata = call.metadata.strings.filter {
             $0.name != "token" && $0.name != "authorization" && !$0.name.hasPrefix(":")
@@ -22,12 +43,31 @@ extension PolicyGate {
         switch outcome {
         case .identity(let identity):
             if plugins.identityHolds > 0 {
-                call.connectionState = KnownToken(
-                    token, identity, until: plugins.identityHolds, generation, isLogin: isLogin)
+                call.connectionState = KnownCredential(
+                    token ?? [], identity, until: plugins.identityHolds, epoch: epoch, isLogin: isLogin)
             }
             return .known(identity)
-        case .pass, .deny, .needsWorker: return .rejected(.invalidToken)
+        case .pass where token == nil:
+            let identity = anonymous(call)
+            let until = timeSince1970().inSeconds + Self.unknownCertificateSeconds
+            call.connectionState = KnownCredential([], identity, until: until, epoch: epoch, isLogin: false)
+            return .known(identity)
+        case .pass, .deny, .needsWorker:
+            // Only a new connection can present a renewed certificate.
+            if let end = request.credential.expires, end <= timeSince1970().inSeconds { call.retireConnection() }
+            return .rejected(.invalidToken)
         case .needsReadIndex: return .unread(PendingToken(request))
+        case .needsKeys(let keys): return .unread(PendingToken(request, awaiting: keys))
+        }
+    }
+
+    /// Calls `body` on this event loop when the refresh has ended, or has taken too long.
+    func whenRefreshed(_ keys: FollowedKeys, until deadline: NIODeadline? = nil, _ body: @escaping () -> Void) {
+        let loop = context.loop
+        let deadline = deadline ?? .now() + Self.keysTimeout
+        loop.eventLoop.assumeIsolated().scheduleTask(in: Self.keysInterval) { [self] in
+            if keys.isRefreshing && .now() < deadline { return whenRefreshed(keys, until: deadline, body) }
+            loop.batch { body() }
         }
     }
 
@@ -54,23 +94,20 @@ extension PolicyGate {
         case .known(let identity): return .success(identity)
         case .rejected(let status): return .failure(status)
         case .unread(let token):
-            if token.identity == nil && hasReadIndex {
-                if case .identity(let identity) = authenticate(token.request, hasReadIndex: true).0 {
-                    token.identity = .success(identity)
-                } else {
-                    token.identity = .failure(.invalidToken)
-                }
+            guard token.identity == nil, hasReadIndex else { return token.identity }
+            // A token causes one refresh at most.
+            token.request.canWaitForKeys = token.awaitedKeys?.isRefreshing ?? true
+            switch (authenticate(token.request, hasReadIndex: true).0, token.request.credential) {
+            case (.identity(let identity), _): token.identity = .success(identity)
+            case (.pass, .certificate): token.identity = .success(PluginIdentity(peer: token.request.peer))
+            case (.needsKeys(let keys), _):
+                token.awaitedKeys = keys
+                pendingKeys = keys
+                return .failure(.invalidToken)
+            default: token.identity = .failure(.invalidToken)
             }
             return token.identity
         }
-    }
-
-    /// Returns the header `token`, or else `authorization` without a leading "Bearer ".
-    private static func token(_ call: ServerCall) -> [UInt8]? {
-        if let token = call.metadata.bytes("token"), !token.isEmpty { return token }
-        guard let value = call.metadata.bytes("authorization"), !value.isEmpty else { return nil }
-        let bearer = Array("Bearer ".utf8)
-        return value.starts(with: bearer) ? Array(value.dropFirst(bearer.count)) : value
     }
 
     private static let nobody = PluginIdentity()
@@ -91,20 +128,13 @@ extension PolicyGate {
         {
             return known
         }
+        let credential = (call.connectionState as? KnownCredential).flatMap { $0.user === user ? $0 : nil }
+        if let identity = credential?.userIdentity { return identity }
         let identity = PluginIdentity(
-            user: user.name.text, roles: user.roleNames, peer: "\(call.peer)", source: .core)
-        call.connectionState = identity
+            user: user.name.text, roles: user.roleNames, peer: "\(call.peer)", source: .core,
+            expires: credential?.identity.expires)
+        if let credential { credential.userIdentity = identity } else { call.connectionState = identity }
         return identity
-    }
-
-    /// The name of the user for whom a plugin accepts the token of a call; empty if none does.
-    ///
-    /// - Parameter isCurrent: whether plugins may read the store now.
-    /// - Returns: nil if a plugin must read the store first.
-    func userName(_ call: ServerCall, isCurrent: Bool) -> String? {
-        refreshIfReloaded()
-        guard plugins.set.hasAuthn else { return "" }
-        return resolve(identity(call), hasReadIndex: isCurrent).map { (try? $0.get())?.user ?? "" }
     }
 
     /// The caller of a request that no hook has evaluated, for its audit record.
@@ -117,19 +147,18 @@ extension PolicyGate {
         if method.isAdministrative, call.isRootByConnection {
             return PluginIdentity(user: "root", peer: "\(call.peer)", source: .core)
         }
-        guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
-        if let known = lastIdentity(call, token) { return known }
-        let isKnown = asksPlugins || context.node.logins.login(of: token) != nil
+        if let known = knownCredential(call) { return known.identity }
+        let isKnown = asksPlugins || call.bearerToken.flatMap { context.node.logins.login(of: Array($0)) } != nil
         return (isKnown ? try? resolve(identity(call), hasReadIndex: true)?.get() : nil) ?? anonymous(call)
     }
 
-    /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
-    private func lastIdentity(_ call: ServerCall, _ token: [UInt8]) -> PluginIdentity? {
-        guard let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
-            known.until > timeSince1970().inSeconds
+    func knownCredential(_ call: ServerCall) -> KnownCredential? {
+        guard let known = call.connectionState as? KnownCredential,
+            known.epoch == engine.holder.generation &+ keySetChanges.count,
+            known.isPresented(by: call), known.until > timeSince1970().inSeconds
         else { return nil }
         // Each use of a login restarts its lifetime.
-        return known.isLogin && context.node.logins.login(of: token) == nil ? nil : known.identity
+        return known.isLogin && context.node.logins.login(of: known.token) == nil ? nil : known
     }
 
     /// Whether any plugin checks credentials.
@@ -153,18 +182,25 @@ extension PolicyGate {
 
     /// Checks a password on the worker thread, with the store as this member has it.
     func checkPassword(
-        _ call: ServerCall, user: String, password: String, trail: AuditTrail?,
+        _ call: ServerCall, user: String, password: String, trail: AuditTrail?, canWaitForKeys: Bool = true,
         _ done: @escaping (Result<(PluginIdentity, PluginLogin), RPCStatus>) -> Void
     ) {
         var request = AuthnRequest(.password(user: user, password: Array(password.utf8)))
         request.peer = "\(call.peer)"
+        request.canWaitForKeys = canWaitForKeys
         let loop = context.loop
-        let back = LoopContinuation(on: loop) { (outcome: AuthnOutcome) in
+        let back = LoopContinuation(on: loop) { [self] (outcome: AuthnOutcome) in
+            if case .needsKeys(let keys) = outcome {
+                return whenRefreshed(keys) { [self] in
+                    checkPassword(call, user: user, password: password, trail: trail, canWaitForKeys: false, done)
+                }
+            }
             guard case .identity(let identity) = outcome, let login = identity.login else {
                 if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
                 // Return the same error for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }
+            if identity.user != user { trail?.describe(nil, [("identity", .string(identity.user))]) }
             done(.success((identity, login)))
         }
         let dropped = LoopContinuation(on: loop) { (_: Void) in done(.failure(.tooManyRequests)) }
@@ -173,25 +209,5 @@ extension PolicyGate {
         } drop: {
             loop.eventLoop.execute { loop.batch { dropped.body(()) } }
         }
-    }
-}
-
-/// The last token of a connection that a plugin has accepted. Most clients use one token for all their requests.
-private final class KnownToken {
-    let token: [UInt8]
-    let identity: PluginIdentity
-    /// Seconds since 1970.
-    let until: Double
-    /// The generation of the plugins that accepted the token.
-    let generation: UInt64
-    /// Whether a member has issued it.
-    let isLogin: Bool
-
-    init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, _ generation: UInt64, isLogin: Bool) {
-        self.isLogin = isLogin
-        self.token = token
-        self.identity = identity
-        self.until = until
-        self.generation = generation
     }
 }

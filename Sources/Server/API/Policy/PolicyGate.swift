@@ -10,6 +10,9 @@ final class PolicyGate {
     let conflicts: ConflictQueue
     /// The leases for keys to which plugins give a lifetime.
     var leasePool = LeasePool()
+    /// The keys that might verify the token which was last rejected. An admission takes them, and waits for their refresh.
+    var pendingKeys: FollowedKeys?
+    let keySetChanges: KeySetChanges
     private let view: PolicyStoreView
     private(set) var plugins: HookChain
     /// Nil until the first dry run with the current set.
@@ -21,6 +24,7 @@ final class PolicyGate {
     init(_ engine: PolicyEngine, _ context: LoopContext) throws {
         self.engine = engine
         self.context = context
+        keySetChanges = engine.holder.current.environment.keySetChanges
         conflicts = ConflictQueue(context)
         view = try PolicyStoreView(context.node, engine.times)
         // Create this after everything that can fail, because the loop keeps a reference to it.

@@ -58,6 +58,6 @@ extension RequestPath {
             case .failure(let error): body(RPCStatus(error))
             }
         }
-        if !context.node.leaseAccess(id, user: user.name, query, context.turns) { body(.tooManyRequests) }
+        if !context.node.leaseAccess(id, user: user.caller.principal, query, context.turns) { body(.tooManyRequests) }
     }
 }

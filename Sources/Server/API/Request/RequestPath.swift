@@ -26,9 +26,7 @@ final class RequestPath {
     init(_ context: LoopContext, _ gate: PolicyGate?) {
         self.context = context
         self.gate = gate
-        access = AccessControl(context.node, context.options) { call, isCurrent in
-            gate?.userName(call, isCurrent: isCurrent) ?? ""
-        }
+        access = AccessControl(context.node, context.options, gate)
         accessReview = gate.map { [access] in AccessReview($0, access) }
         leaderWatch = LeaderWatch(context)
         sampler = context.options.traces?.sampler

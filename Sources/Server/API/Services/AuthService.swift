@@ -129,6 +129,8 @@ final class AuthService {
     /// All members learn the token from the log. If the plugins have been replaced since they checked the password, the first
     /// use of the token finds that out.
     private func issueToken(for accepted: PluginLogin, _ request: Request) {
+        // A password that is a token needs no login. It keeps its own expiry, and ends with its key.
+        guard accepted.token.isEmpty else { return respond(request, accepted.token) }
         var login = accepted
         login.token = SimpleToken.make(context.status.commitIndex.load(ordering: .relaxed))
         guard context.status.featureLevel >= .version06 else {

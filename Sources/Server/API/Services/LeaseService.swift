@@ -76,7 +76,7 @@ final class LeaseService {
     func leases(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try LeaseNumbers.decode(message)
         request.admit(.leaseLeases, message) { [context] request, _ in
-            request.ask(isCostly: true, { context.node.leases(for: request.user?.name, $0) }) { found in
+            request.ask(isCostly: true, { context.node.leases(for: request.caller?.principal, $0) }) { found in
                 guard let ids = found else {
                     request.reportRejection()
                     throw RPCStatus.permissionDenied

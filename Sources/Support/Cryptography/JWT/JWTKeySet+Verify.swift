@@ -45,15 +45,23 @@ extension JWTKeySet {
             // Keys without an id (from PEM, or a secret) may verify any token.
             candidates = named.isEmpty ? candidates.filter { $0.id == nil } : named
         }
-        guard !candidates.isEmpty else { throw JWTError("no key for this token") }
+        guard !candidates.isEmpty else { throw .noKey }
         guard candidates.prefix(8).contains(where: { Self.isValid(signature, algorithm, $0.material, signed) }) else {
-            throw JWTError("the signature does not match")
+            throw .wrongSignature
         }
         guard let payload = Base64URL.decode(parts[1]), let claims = try? JSONValue.parse(payload),
             case .object = claims
         else { throw JWTError("malformed claims") }
         try check(claims, options, now)
         return claims
+    }
+
+    /// The issuer that a token claims to have. It only says whose keys to try.
+    package static func unverifiedIssuer(of token: [UInt8]) -> String? {
+        guard token.count <= maxTokenBytes else { return nil }
+        let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
+        guard parts.count == 3, let payload = Base64URL.decode(parts[1]) else { return nil }
+        return (try? JSONValue.parse(payload))?["iss"]?.string
     }
 
     private static func isValid(
@@ -70,7 +78,7 @@ extension JWTKeySet {
 
     private func check(_ claims: JSONValue, _ options: JWTOptions, _ now: Double) throws(JWTError) {
         func time(_ name: String) throws(JWTError) -> Double? {
-            guard let value = claims[name] else { return nil }
+            guard let value = claims[name], !value.isNull else { return nil }
             guard let number = value.number else { throw JWTError("the claim \(name) is not a number") }
             return number
         }

@@ -13,6 +13,9 @@ import MoonraftText
 package struct JWTError: Error, Equatable, Sendable {
     package let message: String
     package init(_ message: String) { self.message = message }
+
+    package static let noKey = JWTError("no key for this token")
+    package static let wrongSignature = JWTError("the signature does not match")
 }
 
 /// Keys that verify tokens. Immutable.

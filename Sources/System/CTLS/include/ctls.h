@@ -134,6 +134,9 @@ const char *_Nonnull ctls_session_cipher(const ctls_session *_Nonnull session);
 
 // ---- addresses in the peer's certificate ----
 
+// Copies the URI of the peer's verified certificate, and its expiry in seconds since 1970. Returns 0 unless it has exactly one
+// URI, and that fits.
+int ctls_peer_uri(const ctls_session *_Nonnull session, char *_Nonnull out, size_t capacity, double *_Nonnull expires);
 // Whether the peer's certificate names any address or host besides its subject.
 int ctls_peer_has_hosts(const ctls_session *_Nonnull session);
 // Copies its DNS name number `index`, not counting wildcards. Returns 0 if there is none, or if it does not fit.

@@ -29,6 +29,11 @@ package final class AcceptedClient: @unchecked Sendable {
         if !certificateName.isEmpty { share.memory.client = loop.clients.client(user: certificateName, roles: []) }
     }
 
+    package func identify(as workload: WorkloadCertificate) {
+        loop.assertOwner()
+        peer.workload = workload
+    }
+
     func markAsAdminSocket() {
         peer.isAdminSocket = true
         share.memory.client = loop.clients.client(at: peer)

@@ -91,6 +91,13 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         set { connection?.userState = newValue }
     }
 
+    /// Asks the client to make its next calls on a new connection.
+    package func retireConnection() {
+        guard let connection else { return }
+        // The handlers of the connection's streams must not run inside the handler of this call.
+        loop.eventLoop.assumeIsolated().execute { [loop] in loop.batch { connection.beginDrain() } }
+    }
+
     /// Whether a message or a status can still be sent.
     package var isOpen: Bool { state.phase.isOpen }
 

@@ -1,0 +1,76 @@
+import MoonraftStateMachine
+
+extension PluginIdentity {
+    /// Microsoft Entra ID puts up to 200 groups into a token.
+    private static let maxRoles = 256
+
+    /// Reads the table that an `authn` hook has returned.
+    static func read(
+        _ value: LuaValue, _ request: AuthnRequest, by plugin: LoadedPlugin, cached: Double
+    ) throws(PluginVM.Failure) -> (PluginIdentity, cacheSeconds: Double) {
+        func bad(_ text: String) -> PluginVM.Failure {
+            PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
+        }
+        var user = ""
+        var roles: [String] = []
+        var expires = request.credential.expires
+        var isExternal = false
+        var isBearer = false
+        var cache = cached
+        var session: [UInt8] = []
+        for pair in value.pairs ?? [] {
+            switch pair.key.string {
+            case "user":
+                guard let text = pair.value.string, text.utf8.count <= 256 else {
+                    throw bad("user must be a string of at most 256 bytes")
+                }
+                user = text
+            case "roles":
+                guard let items = pair.value.items, items.count <= maxRoles else {
+                    throw bad("roles must be an array of at most \(maxRoles)")
+                }
+                for item in items {
+                    guard let role = item.string, role.utf8.count <= 256 else { throw bad("roles must be strings") }
+                    roles.append(role)
+                }
+            case "expires":
+                guard let number = pair.value.number, number.isFinite else { throw bad("expires must be a number") }
+                expires = min(number, expires ?? .infinity)
+            case "external":
+                guard let flag = pair.value.boolean else { throw bad("external must be a boolean") }
+                isExternal = flag
+            case "bearer":
+                guard let flag = pair.value.boolean else { throw bad("bearer must be a boolean") }
+                isBearer = flag
+            case "session":
+                guard let bytes = pair.value.bytes, (1...256).contains(bytes.count) else {
+                    throw bad("session must be a string of 1 to 256 bytes")
+                }
+                session = bytes
+            case "cache":
+                guard let number = pair.value.number, number >= 0 else {
+                    throw bad("cache must be a number, not negative")
+                }
+                cache = min(number, 3600)
+            default: throw bad("unknown field \(pair.key.described)")
+            }
+        }
+        guard !user.isEmpty else { throw bad("user is missing") }
+        var login: PluginLogin?
+        if case .password(_, let password) = request.credential {
+            // A login does not record whether it is external, so the hook must be asked again.
+            if isExternal && !isBearer && session.isEmpty {
+                throw bad("external needs session or bearer for a password")
+            }
+            login = PluginLogin(
+                token: isBearer ? String(decoding: password, as: UTF8.self) : "", plugin: plugin.id,
+                fingerprint: plugin.loginFingerprint, user: user, roles: roles,
+                expires: expires,
+                session: session)
+        }
+        let identity = PluginIdentity(
+            user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires, isExternal: isExternal,
+            login: login)
+        return (identity, cache)
+    }
+}

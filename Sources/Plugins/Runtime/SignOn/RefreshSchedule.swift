@@ -1,0 +1,33 @@
+/// Decides when a key set is read again. Times are monotonic seconds.
+struct RefreshSchedule {
+    /// Anybody can send a token with an unknown key. Such tokens cause this many refreshes at once, and then one for each
+    /// ``retrySeconds``.
+    static let burst = 3.0
+    static let retrySeconds = 5.0
+
+    private let interval: Double
+    private(set) var isRunning = false
+    private var due = -Double.infinity
+    private var isDemanded = false
+    /// When a demand is next served.
+    private var nextDemand = -Double.infinity
+
+    init(interval: Double) { self.interval = interval }
+
+    /// Notes a token with an unknown key. A demand beyond the limit is served later.
+    mutating func demand() { isDemanded = true }
+
+    /// Returns whether a refresh must begin now.
+    mutating func begin(now: Double) -> Bool {
+        guard !isRunning, now >= due || (isDemanded && now >= nextDemand) else { return false }
+        if now < due { nextDemand = max(nextDemand, now - (Self.burst - 1) * Self.retrySeconds) + Self.retrySeconds }
+        isDemanded = false
+        isRunning = true
+        return true
+    }
+
+    mutating func end(hasSucceeded: Bool, now: Double) {
+        isRunning = false
+        due = now + (hasSucceeded ? interval : min(interval, Self.retrySeconds))
+    }
+}

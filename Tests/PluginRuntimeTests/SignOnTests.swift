@@ -1,0 +1,37 @@
+// Property: keys come only from their issuer, and no client can make a member flood it. Method: the values that decide, with
+// fixed times. Tests/e2e/auth/test_sign_on.py has a provider.
+
+import MoonraftCryptography
+import Testing
+
+@testable import MoonraftPluginRuntime
+
+@Suite struct SignOnTests {
+    private func refreshes(until end: Int, isDemanded: Bool = false, succeeds: Bool = true) -> [Int] {
+        var schedule = RefreshSchedule(interval: 300)
+        return (0...end).filter { second in
+            if isDemanded { schedule.demand() }
+            guard schedule.begin(now: Double(second)) else { return false }
+            schedule.end(hasSucceeded: succeeds, now: Double(second))
+            return true
+        }
+    }
+
+    @Test func keysAreRefreshedOnScheduleAndSoonAfterAFailure() {
+        #expect(refreshes(until: 600) == [0, 300, 600])
+        #expect(refreshes(until: 10, succeeds: false) == [0, 5, 10])
+    }
+
+    @Test func unknownKeysCauseABurstOfRefreshesAndThenFew() {
+        #expect(refreshes(until: 20, isDemanded: true) == [0, 1, 2, 3, 6, 11, 16])
+    }
+
+    @Test func aDiscoveryDocumentMustNameItsIssuer() throws {
+        let document = Array(#"{"issuer":"https://id/","jwks_uri":"https://keys","token_endpoint":"http://id"}"#.utf8)
+        let issuer = try OpenIDIssuer(url: "https://id/")
+        #expect(issuer.discoveryURL == "https://id/.well-known/openid-configuration")
+        #expect(try OpenIDEndpoints(document, of: issuer).token == nil)
+        #expect(throws: JWTError.self) { try OpenIDEndpoints(document, of: OpenIDIssuer(url: "https://other")) }
+        #expect(throws: JWTError.self) { try issuer.protectedURL("http://127.0.0.1/keys") }
+    }
+}

@@ -1,0 +1,142 @@
+"""Members follow the keys of an issuer, and give its users roles of the cluster (docs/plugins/sign-on.md)."""
+
+import json
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+import accounts
+from accounts import BAD_LOGIN, BAD_TOKEN, DENIED, bearing
+from certificates import Authority, SecureServer
+from harness import Client, WatchStream, eventually, failure, free_port
+from identity_provider import member_with_shop, publish_key, rejection, token
+
+pytestmark = pytest.mark.moonraft
+
+ISSUER = """[[plugin.config.jwt]]
+issuer = "%s"
+user_claim = ["email"]
+leeway = "0s"
+group_roles = { sellers = ["shop"], platform = ["root"] }
+"""
+
+
+class Provider(ThreadingHTTPServer):
+    def __init__(self, directory):
+        super().__init__(("127.0.0.1", free_port()), Documents)
+        self.url, self.directory = "http://127.0.0.1:%d" % self.server_port, directory
+        self.fetches, self.is_broken = 0, False
+        self.rotate("first")
+        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+
+    def rotate(self, name):
+        self.key = publish_key(self.directory, name)
+
+    def token(self, group="sellers", **claims):
+        return token(self.key, group, **{"iss": self.url, **claims})[0][1]
+
+
+class Documents(BaseHTTPRequestHandler):
+    def do_GET(self):
+        provider = self.server
+        body = json.dumps({"issuer": provider.url, "jwks_uri": provider.url + "/keys"})
+        if self.path == "/keys":
+            provider.fetches += 1
+            body = '{"keys":[]}' if provider.is_broken else (provider.directory / "jwks.json").read_text()
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def provider(tmp_path):
+    with Provider(tmp_path) as provider:
+        yield provider
+        provider.shutdown()
+
+
+@pytest.fixture
+def member(tmp_path, provider):
+    with member_with_shop(tmp_path, ISSUER % provider.url) as member:
+        yield member
+
+
+def test_groups_become_roles_of_the_cluster(provider, member):
+    client, seller = member.client(), provider.token()
+    assert rejection(client, seller) is None
+    assert rejection(client, seller, b"/other") == DENIED
+    assert rejection(client, provider.token("platform"), b"/other") is None
+    assert rejection(client, provider.token("root")) == DENIED
+    assert "its own user of this name" in rejection(client, provider.token(email="root"))[1]
+    for claims in ({"iss": "https://other"}, {"aud": "other"}, {"exp": 1}, {"email_verified": False}):
+        assert rejection(client, provider.token(**claims)) == BAD_TOKEN
+        assert failure(accounts.token, client, "token", provider.token(**claims)) == BAD_LOGIN
+    assert rejection(client, seller) is None
+    member.root.call("Auth.RoleDelete", role="shop")
+    assert rejection(client, seller) == DENIED
+
+
+def test_keys_follow_rotations_and_survive_an_outage_with_a_restart(provider, member):
+    client, other, first = member.client(), member.client(), provider.token()
+    assert rejection(client, first) is None
+    provider.rotate("second")
+    assert rejection(other, provider.token()) is None
+    assert rejection(client, first) == BAD_TOKEN
+    provider.rotate("third")
+    session = accounts.token(client, "token", provider.token())
+    fetches = provider.fetches
+    assert {rejection(client, first) for _ in range(30)} == {BAD_TOKEN}
+    assert provider.fetches - fetches <= 3
+
+    provider.is_broken = True
+    member.kill()
+    member.start()
+    eventually(lambda: "key set cannot be refreshed" in member.log_text())
+    assert rejection(member.client(), session) is None
+
+
+@pytest.mark.long
+def test_a_watch_ends_with_the_token_that_was_the_password(provider, member):
+    session = accounts.token(member.client(), "token", provider.token(exp=time.time() + 3))
+    client = Client(member.address, bearing(session))
+    watch = WatchStream(client)
+    watch.create(b"/shop/a")
+    assert "invalid auth token" in eventually(lambda: watch.error).details()
+    assert rejection(client, session) == BAD_TOKEN
+
+
+@pytest.fixture
+def secure(tmp_path):
+    authority = Authority(tmp_path / "authority")
+    flags = ["--client-cert-auth", "--trusted-ca-file", authority.path("ca.crt")]
+    with member_with_shop(tmp_path, 'spiffe_roles = { "spiffe://a.org/shop/*" = ["shop"] }', SecureServer, flags,
+                          authority=authority, identity=authority.issue("root")) as member:
+        yield member
+
+
+def test_a_workload_is_known_by_its_only_spiffe_id(secure):
+    def client(name, *paths):
+        return secure.client(secure.authority.issue(name, hosts=",".join("URI:spiffe://a.org/" + path for path in paths)))
+
+    api = client("api", "shop/api")
+    assert [rejection(api), rejection(api, key=b"/other"), rejection(api, "wrong")] == [None, DENIED, BAD_TOKEN]
+    assert rejection(client("stranger", "other")) == DENIED
+    assert rejection(client("ambiguous", "shop/a", "shop/b")) == DENIED
+    accounts.add_user(secure.root, "named", roles=["shop"])
+    assert rejection(client("named", "other")) is None
+
+
+@pytest.mark.long
+def test_a_workload_must_reconnect_when_its_certificate_expires(secure):
+    files = secure.authority.issue("api", hosts="URI:spiffe://a.org/shop/api")
+    secure.authority.openssl("ca", "-config", "conf", "-batch", "-notext", "-in", "api.csr", "-out", "api.crt", "-subj", "/CN=short",
+                             "-extfile", "extensions", "-enddate", time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + 4)))
+    client = secure.client(files)
+    assert rejection(client) is None
+    assert eventually(lambda: rejection(client)) == BAD_TOKEN
+    eventually(lambda: rejection(client)[0] == "UNAVAILABLE")
