@@ -24,8 +24,14 @@ function M.init(conf)
   return issuers.init(conf.jwt)
 end
 
-local function identify(token, peer)
-  local known = tokens[token:sha256()]
+-- A password does not reveal its hash, so it is compared with each.
+local function static_token(password)
+  for digest, token in pairs(tokens) do
+    if password:verify_sha256(digest) then return token end
+  end
+end
+
+local function identify(token, known, peer)
   if known and known.expires and time.now() >= known.expires then
     return false, "the token of " .. known.user .. " has expired"
   end
@@ -35,7 +41,7 @@ end
 
 local by = {} -- by the kind of credential
 
-function by.token(cred, peer) return identify(cred.token, peer) end
+function by.token(cred, peer) return identify(cred.token, tokens[cred.token:sha256()], peer) end
 
 function by.certificate(cred)
   local roles = mapping.roles({ [workloads] = { cred.user } })
@@ -45,7 +51,7 @@ end
 -- Unchanged etcd clients can send a token only as the password. The token then says who they are.
 function by.password(cred, peer)
   local account = accounts[cred.user]
-  local found = not account and identify(cred.password, peer)
+  local found = not account and identify(cred.password, static_token(cred.password), peer)
   if found then
     found.bearer = true
     return found

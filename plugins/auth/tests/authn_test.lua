@@ -19,6 +19,7 @@ end)
 test("a token may stand in the configuration as a secret", function(t)
   local p = auth(t, { tokens = { { user = "ci", secret = "0123456789abcdef" } } })
   t.equal(p:authn({ token = "0123456789abcdef" }).user, "ci")
+  t.equal(p:authn({ user = "token", password = "0123456789abcdef" }).user, "ci")
 end)
 
 test("a token is rejected from its expiry on", function(t)
