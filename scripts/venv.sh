@@ -2,14 +2,15 @@
 # Makes .build-venv hold what Tests/e2e/requirements.txt asks for, and prints its python.
 #
 #   venv.sh release   does the same for the tools of a release and of the site, in .build-venv-release
+#   venv.sh provider  does the same for an OpenID provider, in .build-venv-provider
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 venv=.build-venv
 requirements=Tests/e2e/requirements.txt
-if [ "${1:-}" = release ]; then
-    venv=.build-venv-release
-    requirements=scripts/release-requirements.txt
+if [ $# -gt 0 ]; then
+    venv=.build-venv-$1
+    requirements=scripts/$1-requirements.txt
 fi
 stamp="$venv/requirements.installed"
 if ! cmp -s "$requirements" "$stamp"; then

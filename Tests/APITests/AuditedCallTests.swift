@@ -18,8 +18,11 @@ private let auditor = (
 )
 
 @Suite struct AuditedCallTests {
-    /// Health checks say nothing about the data, and a downgrade is always rejected.
-    private static let exceptions: Set<MoonraftAPI.Method> = [.healthCheck, .healthWatch, .downgrade]
+    /// Health checks say nothing about the data, and a downgrade is always rejected. An identity provider records
+    /// its own logins.
+    private static let exceptions: Set<MoonraftAPI.Method> = [
+        .healthCheck, .healthWatch, .downgrade, .loginProviders, .loginExchange,
+    ]
 
     /// A request that gets as far as the checks of its caller. For most methods the empty one does.
     private func message(_ method: MoonraftAPI.Method) -> [UInt8] {

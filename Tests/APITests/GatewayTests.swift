@@ -33,6 +33,7 @@ import Testing
             inspection/plugins Plugins plugins/list List plugins/piece GetPiece plugins/activate Activate
             inspection/scan Scan plugins/run RunJob inspection/diagnose Diagnose
             inspection/emergency-diagnose EmergencyDiagnose
+            signon/providers Providers signon/exchange Exchange signon/whoami WhoAmI
             """
         var words = expected.split(whereSeparator: \.isWhitespace).map(String.init)[...]
         var names: [String: String] = [:]

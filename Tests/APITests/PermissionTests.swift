@@ -61,7 +61,7 @@ func withUsers(
             let expected: Set<MoonraftAPI.Method> = [
                 .status, .memberList, .consoleFigures, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
                 .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .consoleViewer, .dryRun,
-                .history, .usage,
+                .history, .usage, .whoAmI,
             ]
             #expect(try allowed("guest") == expected)
         }
@@ -69,7 +69,10 @@ func withUsers(
 
     @Test func onlyLoginsAndProbesNeedNoUser() throws {
         #expect(
-            methods { !$0.needsUser } == [.authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose])
+            methods { !$0.needsUser } == [
+                .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose, .loginProviders,
+                .loginExchange,
+            ])
         try withUsers(options: { $0.http.hasConsole = true }) { served, _, _ in
             let nobody = RPCStatus(.invalidArgument, "etcdserver: user name is empty")
             for method in MoonraftAPI.Method.allCases where method.needsUser && method != .watch {
@@ -93,7 +96,7 @@ func withUsers(
         let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins, .diagnose,
-            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
+            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .whoAmI,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

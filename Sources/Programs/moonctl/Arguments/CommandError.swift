@@ -17,7 +17,7 @@ enum ExitStatus: Int32, Sendable {
 }
 
 /// Why a command failed. If there is a message, `Error: message` is printed on standard error.
-struct CommandError: Error, Sendable {
+struct CommandError: Error, Sendable, CustomStringConvertible {
     let code: ExitStatus
     let message: String?
     /// Another line that says what to do.
@@ -61,6 +61,8 @@ struct CommandError: Error, Sendable {
         }
     }
 
+    var description: String { message ?? "exit code \(code.rawValue)" }
+
     private static let inDoubt = "The request was sent, so it may have taken effect."
 
     static func badArguments(_ message: String) -> CommandError {
@@ -74,6 +76,7 @@ extension CallError {
     var clientText: String {
         if isEtcdMessage(message) { return message }
         if origin == .connect || origin == .tls { return message }
+        if origin == .unsent, code == .unauthenticated { return message }
         return switch code {
         case .deadlineExceeded: "context deadline exceeded" + (cause.map { " (\($0))" } ?? "")
         case .cancelled: "context canceled"

@@ -3,11 +3,13 @@ import Moonraft
 import MoonraftWire
 import SwiftProtobuf
 
-/// `auth enable | disable | status | apply`.
+/// `auth enable | disable | status | apply | whoami | can-i`.
 struct AuthCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "auth", abstract: "Enables or disables authentication.",
-        subcommands: [AuthApplyCommand.self, Disable.self, Enable.self, Status.self])
+        commandName: "auth", abstract: "Enables or disables authentication, and says who you are.",
+        subcommands: [
+            AuthApplyCommand.self, CanICommand.self, Disable.self, Enable.self, Status.self, WhoAmICommand.self,
+        ])
 
     struct Enable: ClientCommand {
         static let configuration = CommandConfiguration(

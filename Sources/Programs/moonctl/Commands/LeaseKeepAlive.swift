@@ -45,6 +45,7 @@ struct LeaseKeepAlive: ClientCommand {
     private static func keepAlive(_ id: Int64, _ session: Session) async throws(CommandError) {
         let request = Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }
         var renewal: (at: ContinuousClock.Instant, ttl: Duration)?
+        var loginFailure: CallError?
         while renewal.map({ .now < $0.at + $0.ttl }) ?? true {
             let response: Etcdserverpb_LeaseKeepAliveResponse
             do throws(CallError) {
@@ -53,13 +54,16 @@ struct LeaseKeepAlive: ClientCommand {
                 response = try await session.channel.call(.leaseKeepAlive, request, timeout: timeout)
             } catch {
                 guard error.isTransient, renewal != nil else { throw CommandError(.badConnection, error.clientText) }
+                loginFailure = error.code == .unauthenticated ? error : nil
                 try? await Task.sleep(for: reconnectPause)
                 continue
             }
             if response.ttl <= 0 { return }
+            loginFailure = nil
             renewal = (.now, Duration(ttl: response.ttl))
             try session.print(response)
             try? await Task.sleep(for: Duration(ttl: response.ttl) / 3)
         }
+        if let loginFailure { throw CommandError(.badConnection, loginFailure.clientText) }
     }
 }

@@ -14,8 +14,16 @@ extension GlobalOptions {
         configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .maxWait
         configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .maxWait
         configuration.waitsForConnection = waits
-        // The credentials of a command cannot change.
-        configuration.credentialsGracePeriod = .zero
+        if usesLogin {
+            var anonymous = self
+            anonymous.usesLogin = false
+            configuration.credentials = loginFile?.credentials { [anonymous] in
+                SignOnClient(channel: anonymous.channel(to: endpoints))
+            }
+        } else {
+            // The credentials of a command line cannot change.
+            configuration.credentialsGracePeriod = .zero
+        }
         configuration.shufflesEndpoints = false
         configuration.userAgent = Program.name
         var logger = Logger(label: Program.name, factory: StreamLogHandler.standardError(label:))

@@ -100,6 +100,7 @@ struct ContextCommands: AsyncParsableCommand {
                 throw CommandError(.error, "there is a context \(name) already", hint: "Add --replace to replace it.")
             }
             let context = ClusterContext(name: name, values: try values(global))
+            if let old = file[name] { try await LoginFile(context: name, place: old.place)?.remove() }
             file.set(context)
             let isFirst = file.contexts.count == 1
             if isFirst { file.current = name }
@@ -127,7 +128,8 @@ struct ContextCommands: AsyncParsableCommand {
             let name = name.text
             let path = try lockedPath()
             var file = try ContextFile.read(path)
-            guard file[name] != nil else { throw ContextChoice.unknown(name, file) }
+            guard let context = file[name] else { throw ContextChoice.unknown(name, file) }
+            try await LoginFile(context: name, place: context.place)?.remove()
             let wasInUse = file.current == name
             file.remove(name)
             try file.write(path)

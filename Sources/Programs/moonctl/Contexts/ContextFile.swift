@@ -84,13 +84,17 @@ struct ContextFile: Equatable, Sendable {
     /// Makes the directories, and waits until no other command changes the file. The lock lasts until this process
     /// ends.
     static func lock(_ path: String) throws(CommandError) {
+        try makeDirectories(for: path)
+        let directory = open(parentDirectory(of: path), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard directory >= 0, flock(directory, LOCK_EX) == 0 else { throw failure(path) }
+    }
+
+    static func makeDirectories(for path: String) throws(CommandError) {
         var end = path.startIndex
         while let slash = path[path.index(after: end)...].firstIndex(of: "/") {
             if mkdir(String(path[..<slash]), 0o700) != 0, errno != EEXIST { throw failure(path) }
             end = slash
         }
-        let directory = open(String(path[..<end]), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard directory >= 0, flock(directory, LOCK_EX) == 0 else { throw failure(path) }
     }
 
     /// Replaces the file in one step. Only its owner can read it. Call `lock` before you read what you change.
@@ -102,7 +106,7 @@ struct ContextFile: Equatable, Sendable {
         }
     }
 
-    private static func failure(_ path: String) -> CommandError {
+    static func failure(_ path: String) -> CommandError {
         CommandError(.error, "\(path): \(String(cString: strerror(errno)))")
     }
 }

@@ -8,11 +8,13 @@ import MoonraftStateMachine
 import MoonraftWire
 
 extension Method {
-    /// Whether the method needs a user while authentication is on. As in etcd, four never do. The fifth
-    /// has a login of its own.
+    /// Whether the method needs a user while authentication is on. As in etcd, four never do. The others
+    /// belong to logins.
     var needsUser: Bool {
         switch self {
-        case .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose: false
+        case .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose, .loginProviders,
+            .loginExchange:
+            false
         default: true
         }
     }
@@ -39,7 +41,7 @@ extension Method {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins, .diagnose,
-            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay:
+            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .whoAmI:
             true
         default: isSerializableRead(message)
         }
@@ -109,7 +111,8 @@ extension SignedInUser {
             if mayCall == false { throw .permissionDenied }
         case .watch: try checkWatch(message)
         // Every user may call these. Access to a lease depends on write permission for its keys.
-        case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures, .consoleViewer:
+        case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures, .consoleViewer,
+            .whoAmI:
             return
         // These consist of ranges and transactions, which are checked one by one.
         case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .dryRun, .history, .usage: return

@@ -26,6 +26,7 @@ enum Method: Int, CaseIterable {
         pluginRunJob
     case importData
     case consoleFigures, consoleActivity, consoleViewer
+    case loginProviders, loginExchange, whoAmI
     case call
     case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
     case sinkStatus, sinkTest, sinkDeadLetters, sinkReplay
@@ -53,6 +54,7 @@ enum Method: Int, CaseIterable {
             "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
+        case .loginProviders, .loginExchange, .whoAmI: "moonraftpb.SignOn"
         case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan, .diagnose, .emergencyDiagnose:
             "moonraftpb.Inspection"
         case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay: "moonraftpb.Sinks"
@@ -127,6 +129,9 @@ enum Method: Int, CaseIterable {
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
         case .consoleViewer: "Viewer"
+        case .loginProviders: "Providers"
+        case .loginExchange: "Exchange"
+        case .whoAmI: "WhoAmI"
         case .call: "Call"
         case .dryRun: "DryRun"
         case .history: "History"
@@ -152,8 +157,8 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether a call waits for other clients. Such calls are not reported as slow.
-    var waitsForOthers: Bool { self == .lock || self == .campaign }
+    /// Whether a call waits for other clients or systems. Such calls are not reported as slow.
+    var waitsForOthers: Bool { self == .lock || self == .campaign || self == .loginExchange }
 
     /// Whether a call asks all members. Such calls are not reported as slow either.
     var asksAllMembers: Bool {
@@ -174,7 +179,7 @@ enum Method: Int, CaseIterable {
     /// Whether JSON requests must be same-origin. Other sites could otherwise read the response through an operator's
     /// browser.
     var isForOwnPages: Bool {
-        service == Method.consoleViewer.service || isAdministrative
+        service == Method.consoleViewer.service || service == Method.whoAmI.service || isAdministrative
             || [.history, .dryRun, .emergencyDiagnose].contains(self)
     }
 
@@ -182,7 +187,7 @@ enum Method: Int, CaseIterable {
     var isServedByLearner: Bool {
         switch self {
         case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-            .pluginReload, .diagnose, .emergencyDiagnose:
+            .pluginReload, .diagnose, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
             true
         default: false
         }
@@ -195,7 +200,7 @@ enum Method: Int, CaseIterable {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose:
+            .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
             true
         default: false
         }

@@ -50,7 +50,8 @@ extension Method {
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
-            .emergencyDiagnose, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay:
+            .emergencyDiagnose, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
+            .loginProviders, .loginExchange, .whoAmI:
             nil
         }
     }
@@ -62,7 +63,7 @@ extension Method {
         case .lock, .campaign, .proclaim, .resign: .txn
         case .unlock: .deleteRange
         case .leader, .observe, .history, .usage: .range
-        case .diagnose: .status
+        case .diagnose, .whoAmI: .status
         case .emergencyDiagnose: .authenticate
         case .dryRun: .dryRun
         case .auditSearch: .auditSearch

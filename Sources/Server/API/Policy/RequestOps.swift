@@ -52,6 +52,7 @@ enum RequestOps {
         case .consoleFigures: request.name = "console figures"
         case .consoleActivity: request.name = "console activity"
         case .consoleViewer: request.name = "console viewer"
+        case .whoAmI: request.name = "whoami"
         default: break
         }
         return request

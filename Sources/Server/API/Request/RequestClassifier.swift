@@ -107,7 +107,7 @@ extension Method {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseGrant, .leaseTimeToLive, .leaseLeases, .lock,
             .campaign, .proclaim, .leader, .observe, .call, .dryRun, .history, .usage, .scan, .snapshot, .importData,
-            .authenticate, .emergencyDiagnose:
+            .authenticate, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
             false
         default: true
         }

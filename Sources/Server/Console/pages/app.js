@@ -14,6 +14,7 @@ import { forgetKeys, openKeys } from "./keys.js";
 import { showLoad } from "./load.js";
 import { showOperations } from "./operations.js";
 import { forgetPlugins, openPlugins } from "./plugins.js";
+import { finishSignOn, providerButtons } from "./signon.js";
 import { openUndo } from "./undo.js";
 import { forgetUsage, openUsage } from "./usage.js";
 import { forgetUsers, openUsers } from "./users.js";
@@ -217,7 +218,9 @@ function leave(text = "") {
   for (const view of views) byID(view).hidden = true;
   byID("login").hidden = false;
   byID("back").hidden = !isOpenToAll;
-  setText(document.querySelector("#login .problem"), text);
+  const report = (problem) => setText(document.querySelector("#login .problem"), problem);
+  report(text);
+  providerButtons(report).then((buttons) => byID("providers").replaceChildren(...buttons));
   byID("login-form").elements.user.focus();
 }
 
@@ -288,6 +291,11 @@ function prepareTables() {
 async function start() {
   prepareTables();
   addEventListener("hashchange", showView);
+  try {
+    await finishSignOn();
+  } catch (error) {
+    return leave(error.message);
+  }
   if (session.emergency) return enter();
   try {
     const status = await call("auth/status");

@@ -45,16 +45,40 @@ export const session = {
   /** Called when the server no longer accepts the token. */
   onExpired: () => {},
 
-  begin(user, { token, emergency }) {
-    Object.assign(this, { user, token, emergency });
-    sessionStorage.setItem(storageName, JSON.stringify({ user, token, emergency }));
+  /** `issuer` and `refreshToken` belong to a token of an identity provider. */
+  begin(user, { token, emergency, issuer, refreshToken }) {
+    const state = { user, token, emergency, issuer, refreshToken };
+    Object.assign(this, state);
+    sessionStorage.setItem(storageName, JSON.stringify(state));
   },
 
   end() {
-    Object.assign(this, { user: undefined, token: undefined, emergency: undefined });
+    this.begin(undefined, {});
     sessionStorage.removeItem(storageName);
   },
 };
+
+/** The running renewal. Providers end a login whose refresh token is used twice. */
+let renewal;
+
+/** Whether the session has a newer token than the rejected one, or gets one. Throws if it may get one later. */
+async function renew(rejected) {
+  if (!session.refreshToken) return false;
+  if (session.token === rejected) await (renewal ??= refresh().finally(() => (renewal = undefined)));
+  return Boolean(session.token) && session.token !== rejected;
+}
+
+async function refresh() {
+  const { user, issuer, refreshToken } = session;
+  try {
+    const response = await send("signon/exchange", { issuer, refresh_token: refreshToken });
+    // The user may have signed out meanwhile.
+    if (response.error || session.refreshToken !== refreshToken) return;
+    session.begin(user, { token: response.id_token, issuer, refreshToken: response.refresh_token ?? refreshToken });
+  } catch (error) {
+    if (error.isTransient) throw error;
+  }
+}
 
 function failed(error) {
   if (error.needsLogin) session.onExpired(error);
@@ -63,8 +87,21 @@ function failed(error) {
 
 /** Makes a call and returns the response. Numbers of 64 bits are texts in it, and fields that are zero are missing. */
 export async function call(path, message = {}) {
+  const { token } = session;
+  try {
+    return await send(path, message, token).catch(async (error) => {
+      // A call with a rejected token has had no effect.
+      if (error.needsLogin && (await renew(token))) return send(path, message, session.token);
+      throw error;
+    });
+  } catch (error) {
+    throw path === "auth/authenticate" ? error : failed(error);
+  }
+}
+
+async function send(path, message, token) {
   const headers = { "Content-Type": "application/json" };
-  if (session.token) headers.Authorization = session.token;
+  if (token) headers.Authorization = token;
   // Otherwise a member without a leader would keep these calls for seconds.
   if (["auth/status", "auth/authenticate"].includes(path)) headers["Grpc-Metadata-hasleader"] = "true";
   let response;
@@ -77,8 +114,7 @@ export async function call(path, message = {}) {
     throw new CallError(response ? `The server responded with status ${response.status}.` : "The server does not respond.", 0);
   }
   if (response.ok) return answer;
-  const error = new CallError(answer.message ?? answer.error, answer.code);
-  throw path === "auth/authenticate" ? error : failed(error);
+  throw new CallError(answer.message ?? answer.error, answer.code);
 }
 
 /** Why the server rejects a WebSocket, which browsers do not report. Nothing if it accepts it. */
@@ -133,7 +169,7 @@ export class Stream {
     clearTimeout(this.timer);
     this.timer = undefined;
     const socket = this.socket;
-    Object.assign(this, { socket: undefined, isOpen: false });
+    Object.assign(this, { socket: undefined, isOpen: false, hasUntriedToken: false });
     socket?.close();
   }
 
@@ -141,8 +177,9 @@ export class Stream {
     this.timer = undefined;
     const url = new URL(this.path, base);
     url.protocol = url.protocol.replace("http", "ws");
+    const { token } = session;
     // A browser cannot set headers here, so the token is the second protocol.
-    const socket = new WebSocket(url, session.token ? ["Bearer", session.token] : []);
+    const socket = new WebSocket(url, token ? ["Bearer", token] : []);
     this.socket = socket;
     let error;
     socket.addEventListener("open", () => socket.send(JSON.stringify(this.request())));
@@ -153,22 +190,36 @@ export class Stream {
         error = new CallError(message.error.message, message.error.grpc_code);
         return;
       }
+      // A watch reports a rejected token in a response.
+      const reason = unauthenticated.find((text) => message.result.cancel_reason?.endsWith(text));
+      if (reason) {
+        error = new CallError(reason, 16);
+        return socket.close();
+      }
       if (this.attempts !== 0 || !this.isOpen) this.handlers.state?.("open");
-      Object.assign(this, { attempts: 0, isOpen: true });
+      Object.assign(this, { attempts: 0, isOpen: true, hasUntriedToken: false });
       this.handlers.message(message.result);
     });
     socket.addEventListener("close", async () => {
       if (this.socket !== socket) return;
       if (!error && !this.isOpen && this.attempts === 0) error = await refusal(this.path);
+      let isRenewed = false;
+      try {
+        // If the cluster rejects a new token too, another one would not help.
+        if (error?.needsLogin && !this.hasUntriedToken) isRenewed = await renew(token);
+      } catch (failure) {
+        error = failure;
+      }
       if (this.socket !== socket) return;
-      Object.assign(this, { socket: undefined, isOpen: false });
-      this.ended(error);
+      Object.assign(this, { socket: undefined, isOpen: false, hasUntriedToken: isRenewed });
+      if (isRenewed) this.connect();
+      else this.ended(error);
     });
   }
 
   ended(error) {
     // The server is stopping, or it has no leader now. It may be back soon.
-    const mayReturn = !error || error.isTransient;
+    const mayReturn = !error || (error.isTransient && !error.needsLogin);
     if (error) failed(error);
     if (!mayReturn) {
       this.stop();

@@ -272,7 +272,8 @@ const watch = {
       setText(byID("watch-state"), answer.cancel_reason || "The server has ended the watch.");
       return;
     }
-    position.revision = Number(answer.header.revision);
+    // A watch that resumes has not sent the missed changes yet.
+    if (!answer.created || !position.revision) position.revision = Number(answer.events?.at(-1).kv.mod_revision ?? answer.header.revision);
     setText(byID("watch-state"), `Watching ${prefix.length ? `keys that begin with ${show(prefix)}` : "all keys"}.`);
     const list = byID("changes");
     list.prepend(...(answer.events ?? []).slice(-mostChanges).reverse().map(changeItem));

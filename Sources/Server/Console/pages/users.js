@@ -27,7 +27,9 @@ export async function openUsers() {
     const matching = (names = []) => names.filter((name) => name.includes(wanted));
     // Every user may see itself and its roles.
     const userNames = mayChange ? ((await call("auth/user/list")).users ?? []) : [session.user];
-    const users = await Promise.all(matching(userNames).slice(0, mostShown).map(async (name) => ({ name, ...(await call("auth/user/get", { name })) })));
+    // The cluster stores no user for somebody who comes from an identity provider.
+    const describe = (name) => (mayChange ? call("auth/user/get", { name }) : call("signon/whoami"));
+    const users = await Promise.all(matching(userNames).slice(0, mostShown).map(async (name) => ({ name, ...(await describe(name)) })));
     const roleNames = (mayChange ? (await call("auth/role/list")).roles : users[0]?.roles) ?? [];
     const roles = await Promise.all(matching(roleNames).slice(0, mostShown).map(async (role) => ({ role, ...(await call("auth/role/get", { role })) })));
     if (mine !== turn) return;
