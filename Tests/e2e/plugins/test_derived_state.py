@@ -14,7 +14,8 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, ctl, hand_over, leader_and_followers
-from harness import SERVER_BINARY, eventually, moonctl_binary, put_op, run
+from etcd_snapshots import ETCD
+from harness import SERVER_BINARY, Server, eventually, moonctl_binary, put_op, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(600)]
 
@@ -90,8 +91,6 @@ class Model:
         self.factor = 0
         self.new_version()
         self.settle()
-        self.write()
-        self.remember()
 
     @property
     def client(self):
@@ -195,6 +194,8 @@ def serves(member):
 def test_each_path_leaves_the_sums_right_and_verify_finds_a_wrong_hook(tmp_path, binary):
     with Cluster(tmp_path, 1, FLAGS) as cluster:
         model = Model(cluster.start())
+        model.write()
+        model.remember()
         for command in (model.undo, model.import_keys):
             model.client.delete(b"/workers/", b"/workers0")
             result = command()
@@ -212,11 +213,22 @@ def test_each_path_leaves_the_sums_right_and_verify_finds_a_wrong_hook(tmp_path,
         assert result.returncode == 1 and '"/sums/7" is missing' in result.stdout
 
 
+def test_a_migration_starts_the_rebuild(tmp_path, binary):
+    with contextlib.ExitStack() as stack:
+        old = Server(tmp_path / "old", program=ETCD).start()
+        stack.callback(old.stop)
+        stack.enter_context(old.client()).put(b"/workers/1/1", b"4")
+        model = Model(stack.enter_context(Cluster(tmp_path, 1, FLAGS)).start())
+        model.moonctl("migrate", "--from", old.address, "--cut-over")
+        assert model.settle() == 2 and model.client.get(b"/sums/1")
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_ready_means_exact_in_a_random_history(tmp_path, binary, seed):
     with Cluster(tmp_path, 3, FLAGS) as cluster:
         model = Model(cluster.start(), seed)
+        model.remember()
         rare = [model.bypass, model.undo, model.import_keys, model.restore, model.remember, model.new_version,
                 model.change_leader, model.rebuild, model.delete_everything]
         actions = 3 * rare + 15 * [model.expire, model.settle] + 50 * [model.delete] + 200 * [model.write]

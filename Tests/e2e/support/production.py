@@ -158,7 +158,8 @@ class Production:
         # A push runs the tests of each package, which takes most of a minute in a debug build.
         plugins = shutil.copytree(self.release.plugins, self.directory / "bundled-plugins",
                                   ignore=shutil.ignore_patterns("*_test.lua"), dirs_exist_ok=True)
-        packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml"))
+        # A push binds every package, and `index` has no default configuration.
+        packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml") if manifest.parent.name != "index")
         self.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
         self.ctl("plugin", "activate")
         return self
