@@ -80,7 +80,14 @@ package final class LoadedPlugin: @unchecked Sendable {
     }
 
     /// The jobs that can run, by name.
-    package var jobs: [String: JobSchedule] { hooks.contains(.job) && mode != .shadow ? manifest.jobs : [:] }
+    package var jobs: [String: JobSchedule] {
+        guard hooks.contains(.job), mode != .shadow else { return [:] }
+        var jobs = manifest.jobs
+        for built in derived where jobs[built.job]?.prefixes == [] {
+            jobs[built.job]?.prefixes = [built.prefix] + built.sources
+        }
+        return jobs
+    }
 
     /// Whether its `admit_mutate` hook sees the keys that the member deletes by itself. Only a plugin that writes can do
     /// anything about them, and they have no caller that a binding could match.

@@ -22,7 +22,7 @@ package struct JobSchedule: Sendable, Equatable {
 
     package let start: Start
     /// The prefixes through which its cursor goes, in this order. They only serve to show its progress.
-    package let prefixes: [[UInt8]]
+    package internal(set) var prefixes: [[UInt8]]
     package let repairs: Repairs?
 
     /// Reads a table `[jobs.NAME]`.
