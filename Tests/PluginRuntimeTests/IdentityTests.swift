@@ -54,8 +54,9 @@ import Testing
     }
 
     @Test(arguments: [
-        ("user = ('u'):rep(256), roles = roles(64, 256), cache = 0", true), ("user = ('u'):rep(257)", false),
-        ("user = ''", false), ("user = 'u', roles = roles(65, 1)", false), ("user = 'u', roles = roles(1, 257)", false),
+        ("user = ('u'):rep(256), roles = roles(256, 256), cache = 0", true), ("user = ('u'):rep(257)", false),
+        ("user = ''", false), ("user = 'u', roles = roles(257, 1)", false),
+        ("user = 'u', roles = roles(1, 257)", false),
         ("user = 'u', cache = -1", false), ("user = 'u', expires = math.huge", false),
     ])
     func namesAndRolesHaveLimits(_ fields: String, _ isGood: Bool) throws {

@@ -20,7 +20,7 @@
 ---@alias moonraft.procedure_code "invalid_argument"|"resource_exhausted"|"failed_precondition"|"not_found"|"already_exists"|"permission_denied"
 ---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"call"|"timer"|"job"|"lease_expire"|"import"|"dry_run"|"audit_search"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_run"|"plugin_scan"|"sink_list"|"sink_test"|"sink_replay"|"plugin_reload"|"plugin_switch"|"summary"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
----@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?}
+---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?}
 ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
 ---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}[]}
 ---@alias moonraft.read_options {tracked: boolean?, revision: integer?}
@@ -142,6 +142,11 @@ function hook.skip(name) end
 ---May be called in init.
 ---@param name "authz"|"admit_validate"
 function hook.pure(name) end
+
+---authn also gets the SPIFFE ids of client certificates.
+---
+---May be called in init.
+function hook.certificates() end
 
 ---Writes the record with every writer of `sink:records`, and counts it; true, or false and the reason.
 ---
@@ -620,6 +625,13 @@ jwt = {}
 ---@return moonraft.keys
 function jwt.keys(source, options) end
 
+---The key set of an OpenID issuer. It also needs the capability network.
+---
+---May be called in init. Needs the capability `jwt`.
+---@param options table
+---@return moonraft.keys
+function jwt.discover(options) end
+
 ---The claims, or nil and the reason.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, procedure. Needs the capability `jwt`.
@@ -902,7 +914,7 @@ function op:deleted(prefix) end
 function op:previous() end
 
 ---@class moonraft.cred
----@field kind "password"|"token"|"session"
+---@field kind "password"|"token"|"session"|"certificate"
 ---@field user string?
 ---@field password moonraft.secret?
 ---@field token moonraft.secret?
