@@ -14,8 +14,8 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, ctl, hand_over, leader_and_followers
-from etcd_snapshots import ETCD
-from harness import SERVER_BINARY, Server, eventually, moonctl_binary, put_op, run
+from etcd_snapshots import etcd
+from harness import SERVER_BINARY, eventually, moonctl_binary, put_op, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(600)]
 
@@ -215,7 +215,7 @@ def test_each_path_leaves_the_sums_right_and_verify_finds_a_wrong_hook(tmp_path,
 
 def test_a_migration_starts_the_rebuild(tmp_path, binary):
     with contextlib.ExitStack() as stack:
-        old = Server(tmp_path / "old", program=ETCD).start()
+        old = etcd(tmp_path / "old").start()
         stack.callback(old.stop)
         stack.enter_context(old.client()).put(b"/workers/1/1", b"4")
         model = Model(stack.enter_context(Cluster(tmp_path, 1, FLAGS)).start())

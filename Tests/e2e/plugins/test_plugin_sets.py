@@ -411,6 +411,9 @@ config = { writes_per_second = 50 }
 [[plugin]]
 name = "change-feed"
 config = { syslog = "udp://127.0.0.1" }
+[[plugin]]
+name = "index"
+config = { source = "/users/", prefix = "/by-city/", by = "city" }
 """)
     done = shared.ctl("push", *map(str, sorted((ROOT / "plugins").iterdir())), bindings, "--replace")
     assert "plugins/types: it is not a plugin" in done.stderr

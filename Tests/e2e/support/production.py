@@ -18,7 +18,13 @@ from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
 from receivers import Webhook
 
 #: Every plugin evaluates requests to all keys, but rejects only below /policy/, which the main suites do not use.
-BINDINGS = """
+INDEX = """
+[[plugin]]
+name = "index"
+config = {{ source = "/indexed/users/", prefix = "/indexed/by-city/", by = "city" }}
+"""
+
+BINDINGS = INDEX + """
 [[plugin]]
 name = "auth"
 config = {{ default = "allow", rules = [{{ prefix = "/policy/hidden/", access = "deny", users = ["guest"] }}] }}
@@ -154,12 +160,13 @@ class Production:
         with self.members[0].stranger() as client:
             switch_on(client)
         path = self.directory / "plugins.toml"
+        if not (self.release.plugins / "index").exists():    # release 0.6
+            bindings = bindings.replace(INDEX, "")
         path.write_text(bindings.format(changes=self.changes.url))
         # A push runs the tests of each package, which takes most of a minute in a debug build.
         plugins = shutil.copytree(self.release.plugins, self.directory / "bundled-plugins",
                                   ignore=shutil.ignore_patterns("*_test.lua"), dirs_exist_ok=True)
-        # A push binds every package, and `index` has no default configuration.
-        packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml") if manifest.parent.name != "index")
+        packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml"))
         self.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
         self.ctl("plugin", "activate")
         return self
