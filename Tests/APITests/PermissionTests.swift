@@ -44,7 +44,7 @@ func withUsers(
     @Test func aUserWithoutKeyPermissionsMayMakeOnlyTheCallsOpenToAll() throws {
         try withUsers { served, _, _ throws in
             func allowed(_ name: String) throws -> Set<MoonraftAPI.Method> {
-                let user = try #require(SignedInUser(AuthName(name), served.node.auth))
+                let user = try #require(SignedInUser(Principal(name: AuthName(name)), served.node.auth))
                 return methods { method in
                     let message: [UInt8] =
                         switch method {

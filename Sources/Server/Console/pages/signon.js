@@ -34,13 +34,14 @@ async function begin({ issuer, authorization_url: url }) {
 /** Begins a session if a provider has sent the browser back to this page. */
 export async function finishSignOn() {
   const query = new URLSearchParams(location.search);
-  if (!query.has("state")) return;
+  if (!query.has("code") && !query.has("error")) return;
   const { issuer, state, nonce, verifier, view = "" } = JSON.parse(sessionStorage.getItem(storageName) ?? "{}");
   sessionStorage.removeItem(storageName);
   history.replaceState(null, "", location.pathname + view);
+  // Not every provider returns the state with an error.
+  if (state && query.has("error")) throw rejection(Object.fromEntries(query));
   // Otherwise a link could sign the user in as somebody else.
   if (query.get("state") !== state) throw new Error("This tab has not begun that login. Please sign in again.");
-  if (!query.has("code")) throw rejection(Object.fromEntries(query));
   const code = { code: query.get("code"), code_verifier: verifier, redirect_uri: redirectURI, nonce };
   const response = await call("signon/exchange", { issuer, authorization_code: code });
   if (response.error) throw rejection(response);
