@@ -93,7 +93,7 @@ def check_plugin_functions():
     page = ROOT / "docs/plugins/reference.md"
     if not page.exists():
         return
-    described = page.read_text(encoding="utf-8")
+    described = page.read_text(encoding="utf-8") + page.with_name("functions.md").read_text(encoding="utf-8")
     for declarations in sorted((ROOT / "plugins/types").glob("*.lua")):
         for name in re.findall(r"^function ([\w.:]+)\(", declarations.read_text(encoding="utf-8"), re.M):
             # Methods are described on a variable (`s:equals`), families as `log.debug/info/…`.

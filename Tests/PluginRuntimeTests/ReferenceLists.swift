@@ -6,7 +6,7 @@ import MoonraftText
 /// of list -->`.
 enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [
-        ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics), ("record", record),
+        ("calls", calls), ("limits", limits), ("metrics", metrics), ("record", record),
         ("request", request),
     ]
 
@@ -49,24 +49,39 @@ enum ReferenceLists {
             })
     }
 
-    private static var functions: String {
-        table(
-            ["Function", "May be called", "Capability"],
-            HostFunction.allCases.map(\.definition).filter { !$0.isDriver }.map { function in
-                let parameters = function.parameters.map { parameter in
-                    parameter.name.hasSuffix("?") ? "[\(parameter.name.dropLast())]" : parameter.name
-                }
-                let owner =
-                    switch function.module {
-                    case ":metric": "metric.NAME:"
-                    case let module where module.hasPrefix(":"): "\(module.dropFirst()):"
-                    default: "\(function.module)."
-                    }
-                return [
-                    "`\(owner)\(function.name)(\(parameters.joined(separator: ", ")))`", function.places,
-                    function.capability.map { "`\($0.rawValue)`" } ?? "",
-                ]
-            })
+    /// The whole of docs/plugins/functions.md.
+    static var functions: String {
+        let all = HostFunction.allCases.map(\.definition).filter { !$0.isDriver }
+        let sections = Dictionary(grouping: all) { String($0.module.trimmingPrefix(":")) }.sorted { $0.key < $1.key }
+        return """
+            # Functions
+
+            `make docs` generates this page from the declarations of the functions. The [reference](reference.md#functions) has examples
+            and limits, and [the types for editors](../../plugins/types/moonraft.lua) define the tables. `?` marks what can be nil.
+
+            `print` and the three functions of `os` work everywhere, `require` at file scope and in `init`.
+
+            """
+            + sections.map { name, functions in
+                "\n## \(name)\n\n" + table(["Function", "Meaning", "May be called", "Capability"], functions.map(row))
+            }.joined()
+    }
+
+    private static func row(_ function: HostFunction.Definition) -> [String] {
+        let owner =
+            switch function.module {
+            case ":metric": "metric.NAME:"
+            case let module where module.hasPrefix(":"): "\(module.dropFirst()):"
+            default: "\(function.module)."
+            }
+        let parameters = function.parameters.map { "\($0.name): \($0.type)" }.joined(separator: ", ")
+        let results = function.returns.isEmpty ? "" : " → " + function.returns.joined(separator: ", ")
+        // A bar would end the cell.
+        let signature = "`\(owner)\(function.name)(\(parameters))\(results)`".replacing("|", with: "/")
+        return [
+            signature.replacing("moonraft.", with: ""), function.summary, function.places,
+            function.capability.map { "`\($0.rawValue)`" } ?? "",
+        ]
     }
 
     private static var limits: String {

@@ -101,6 +101,7 @@ import Testing
 
     @Test func committedPluginListsAreTheGeneratedOnes() throws {
         try compare("docs/plugins/reference.md", ReferenceLists.updated)
+        try compare("docs/plugins/functions.md") { _ in ReferenceLists.functions }
     }
 
     /// The objects of hooks have the fields that editors are told of, and no others are documented.
