@@ -163,7 +163,7 @@ import Testing
             """
         #expect(names { $0.footprint == .sideEffect } == effects)
         let reads = """
-            kv.get kv.range kv.pairs kv.count kv.stats kv.first kv.age kv.revision lease.get :op.will_run \
+            kv.get kv.range kv.pairs kv.count kv.stats kv.first kv.age kv.revision kv.state lease.get :op.will_run \
             :op.deleted :op.previous
             """
         #expect(names { $0.footprint == .readsStore } == reads)
