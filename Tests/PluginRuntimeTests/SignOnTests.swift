@@ -10,7 +10,7 @@ import Testing
     private func refreshes(until end: Int, isDemanded: Bool = false, succeeds: Bool = true) -> [Int] {
         var schedule = RefreshSchedule(interval: 300)
         return (0...end).filter { second in
-            if isDemanded { schedule.demand() }
+            if isDemanded { schedule.demand(for: second, now: Double(second)) }
             guard schedule.begin(now: Double(second)) else { return false }
             schedule.end(hasSucceeded: succeeds, now: Double(second))
             return true

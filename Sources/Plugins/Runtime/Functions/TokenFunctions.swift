@@ -129,7 +129,7 @@ final class TokenFunctions {
         } catch {
             // A new key may have no id, or that of the old one.
             let mayHaveNewKey = (error == .noKey || error == .wrongSignature) && isFrom(options.issuer)
-            if mayHaveNewKey, keys.demandKeys(newerThan: current) { context.scope.pendingKeys = keys }
+            if mayHaveNewKey, keys.demandKeys(for: token, newerThan: current) { context.scope.pendingKeys = keys }
             throw error
         }
     }

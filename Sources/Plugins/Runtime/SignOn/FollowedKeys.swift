@@ -73,9 +73,10 @@ package final class FollowedKeys: Sendable {
     }
 
     /// Asks for newer keys than those that could not verify a token. Returns whether they may come, or have come.
-    func demandKeys(newerThan tried: JWTKeySet?) -> Bool {
+    func demandKeys(for token: [UInt8], newerThan tried: JWTKeySet?) -> Bool {
         guard environment.directory != nil else { return false }
-        state.withLock { $0.schedule.demand() }
+        let now = environment.monotonic()
+        state.withLock { $0.schedule.demand(for: token.hashValue, now: now) }
         return refreshIfDue() || isRefreshing || current !== tried
     }
 

@@ -11,11 +11,18 @@ struct RefreshSchedule {
     private var isDemanded = false
     /// When a demand is next served.
     private var nextDemand = -Double.infinity
+    private var lastDemand: (token: Int, time: Double)?
 
     init(interval: Double) { self.interval = interval }
 
     /// Notes a token with an unknown key. A demand beyond the limit is served later.
-    mutating func demand() { isDemanded = true }
+    ///
+    /// - Parameter token: its hash. A token is checked again after its refresh, and that must not use up the limit.
+    mutating func demand(for token: Int, now: Double) {
+        if let lastDemand, lastDemand.token == token, now < lastDemand.time + Self.retrySeconds { return }
+        lastDemand = (token, now)
+        isDemanded = true
+    }
 
     /// Returns whether a refresh must begin now.
     mutating func begin(now: Double) -> Bool {

@@ -14,6 +14,7 @@ extension Admission {
         case .call: checkCall(message)
         case .current: isCurrent ? .allow : .wait(for: .readIndex)
         case .user: checkUser(message)
+        case .credential: checkCredential()
         case .administrator: checkAdministrator(message)
         case .identity: beginEvaluation(message)
         case .leaseKeys: attachLeaseKeys()
@@ -112,6 +113,13 @@ extension Admission {
     }
 
     // MARK: Plugins
+
+    private func checkCredential() -> Decision {
+        guard request.user == nil, case .failure(let status) = path.gate?.identify(call, isCurrent: true) else {
+            return .allow
+        }
+        return .deny(status)
+    }
 
     private func beginEvaluation(_ message: UnsafeRawBufferPointer) -> Decision {
         evaluation = nil

@@ -15,6 +15,8 @@ enum AdmissionCheck {
     case current
     /// Finds the user and checks its roles.
     case user
+    /// The plugins accept the credential of a caller without a user. It is for calls that no other hook evaluates.
+    case credential
     /// The caller may use an administrative method.
     case administrator
     /// Finds the identity that hooks see, and decodes the request for them.

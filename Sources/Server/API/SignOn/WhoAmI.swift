@@ -11,7 +11,7 @@ enum WhoAmI {
         let wanted: Moonraftpb_WhoAmIRequest = try decodeMessage(message)
         // An operator must be able to log in without a quorum, to learn what is wrong.
         let checks: [AdmissionCheck] = request.context.status.hasLeader ? [.current, .plugins] : [.plugins]
-        request.admit(.whoAmI, message, checks: checks) { request, message in
+        request.admit(.whoAmI, message, checks: checks + [.credential]) { request, message in
             var request = request
             let caller = identity(of: request)
             request.trail = request.path.gate?.trail(request.call, .whoAmI, message, request.user, asksPlugins: false)

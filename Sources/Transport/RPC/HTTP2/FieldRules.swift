@@ -97,7 +97,18 @@ struct FieldRules {
     /// A value has no control characters.
     @inline(__always)
     private static func isValue(_ value: UnsafeRawBufferPointer) -> Bool {
-        nghttp2_check_header_value(value.baseAddress, value.count) != 0
+        (value.count >= longValueBytes && isPrintable(value))
+            || nghttp2_check_header_value(value.baseAddress, value.count) != 0
+    }
+
+    private static var longValueBytes: Int { 128 }
+
+    /// nghttp2 checks one byte at a time, which for a JSON web token is a large part of a request. The compiler vectorizes this loop.
+    @inline(never)
+    private static func isPrintable(_ value: UnsafeRawBufferPointer) -> Bool {
+        var highest: UInt8 = 0
+        for index in 0..<value.count { highest = max(highest, value[index] &- UInt8(ascii: " ")) }
+        return highest <= UInt8(ascii: "~") - UInt8(ascii: " ")
     }
 
     /// Only digits; `Int` also accepts a sign.
