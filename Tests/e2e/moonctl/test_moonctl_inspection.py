@@ -51,7 +51,7 @@ def completed(member, count, *filters):
 def test_a_dry_run_shows_added_and_changed_writes_and_writes_nothing(member, root):
     revision = root.revision()
     assert ctl(member, "put", "/shop/items/a", "1", "--dry-run").stdout.splitlines() == [
-        "Would be accepted", '  put "/shop/items/a" "1"', '  put "/index/shop/items/a" "listed" (added by plugin index)']
+        "Would be accepted", '  put "/shop/items/a" "1"', '  put "/index/shop/items/a" "listed" (added by plugin shop-index)']
     assert '"HELLO" (changed by a plugin)' in ctl(member, "put", "/shop/shouted", "hello", "--dry-run").stdout
     assert root.revision() == revision
 
@@ -77,7 +77,7 @@ def test_a_dry_run_of_a_transaction_checks_its_reads_too(member):
 def test_a_dry_run_hides_what_scripts_write_to_keys_that_the_caller_may_not_read(member):
     put = ["put", "/shop/items/a", "1", "--dry-run"]
     assert ctl(member, *put, user="ann").stdout.splitlines()[2] \
-        == "  put of a key that you may not read (added by plugin index)"
+        == "  put of a key that you may not read (added by plugin shop-index)"
     assert "decisions" not in json.loads(ctl(member, *put, "-w", "json", user="ann").stdout)
     assert "decisions" in json.loads(ctl(member, *put, "-w", "json").stdout)
 
@@ -154,7 +154,7 @@ def test_history_names_authors_from_every_member_and_only_for_administrators(pro
     eventually(lambda: all("user" in version for version in versions()), 20)
     assert [(each["user"], each["request_id"][:2], each["value_size"], "deleted" in each) for each in versions()] \
         == [("ann", "m3", 0, False), ("root", "m2", 0, True), ("ann", "m1", 5, False)]
-    assert versions("/index/shop/items/lamp")[0]["plugin"] == "index"
+    assert versions("/index/shop/items/lamp")[0]["plugin"] == "shop-index"
     for version in versions(user="ann"):
         assert "user" not in version and began - 1 < datetime.fromisoformat(version["latest"]).timestamp() < time.time() + 1
     assert "Only administrators see authors" in ctl(member, "history", "/shop/items/lamp", user="ann").stderr

@@ -7,7 +7,7 @@ from harness import moonctl_binary, run
 from production import Production
 
 MANIFEST = """
-name = "index"
+name = "shop-index"
 version = "%s"
 api = "1"
 hooks = ["admit_mutate", "admit_validate"]
@@ -44,7 +44,7 @@ return {
 
 
 def write_plugin(directory, version="1.0.0", forbidden="forbidden"):
-    package = directory / "index"
+    package = directory / "shop-index"
     package.mkdir(exist_ok=True)
     (package / "plugin.toml").write_text(MANIFEST % version)
     (package / "init.lua").write_text(SCRIPT % forbidden)
