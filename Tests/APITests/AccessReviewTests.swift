@@ -20,7 +20,7 @@ import Testing
           authz = function(req)
             if req.rpc ~= "watch" then return end
             if kv.get("broken") then error("broken") end
-            if req.key == "counted" then return store.incr("watches") == 1 end
+            if req.key == "counted" and store.incr("watches") > 1 then return false end
             return not kv.get("deny " .. req.key)
           end,
         }
@@ -75,6 +75,15 @@ import Testing
             try review(served)
             #expect(served.write("counted") == .ok)
             #expect(try stream.take(Response.self).events.count == 1)
+        }
+    }
+
+    @Test func aLimitOnNewWatchesHidesNoDenial() throws {
+        try withNode(plugin: plugin) { served in
+            let stream = try watch("counted", served, as: token)
+            #expect(served.write("deny counted") == .ok)
+            try review(served)
+            #expect(try stream.take(Response.self).cancelReason == RPCStatus.permissionDenied.description)
         }
     }
 

@@ -12,9 +12,11 @@ from accounts import BAD_LOGIN, BAD_TOKEN, DENIED, bearing
 from certificates import Authority, SecureServer
 from harness import Client, WatchStream, eventually, failure, free_port
 from identity_provider import member_with_shop, publish_key, rejection, token
+from plugin_files import reload, replace
 
 pytestmark = pytest.mark.moonraft
 
+WHO_AM_I = "/moonraftpb.SignOn/WhoAmI"
 ISSUER = """[[plugin.config.jwt]]
 issuer = "%s"
 user_claim = ["email"]
@@ -100,6 +102,43 @@ def test_keys_follow_rotations_and_survive_an_outage_with_a_restart(provider, me
     assert rejection(member.client(), session) is None
 
 
+def test_a_user_without_a_role_can_only_ask_who_it_is(provider, member):
+    stranger = Client(member.address, bearing(provider.token("guests")))
+    member.root.grant(60, ID=7)
+    assert failure(stranger.revoke, 7) == DENIED
+    assert failure(stranger.grant, 60) == DENIED
+    assert failure(stranger.call, "Cluster.MemberList") == DENIED
+    assert b"ann@example.com" in stranger.raw(WHO_AM_I)
+
+
+def test_a_new_watch_on_a_stream_whose_token_has_ended_can_resume(provider, member):
+    watch = WatchStream(member.client(), bearing(provider.token()))
+    watch.open(b"/shop/a")
+    provider.rotate("second")
+    assert rejection(member.client(), provider.token()) is None
+    watch.create(b"/shop/b")
+    with pytest.raises(AssertionError, match="the stream ended"):
+        watch.next()
+    assert watch.ended() == ("UNAVAILABLE", BAD_TOKEN[1])
+
+
+@pytest.mark.long
+def test_a_watch_follows_its_group_to_another_role(provider, member):
+    accounts.add_role(member.root, "narrow", (accounts.BOTH, b"/shop/a"))
+    watch = WatchStream(member.client(), bearing(provider.token()))
+    watch.open(b"/shop/a")
+    lost = watch.open(b"/shop/b")
+    replace(member.config, member.config.read_text().replace('["shop"]', '["narrow"]'))
+    reload(member)
+    assert watch.next().watch_id == lost.watch_id
+    member.root.call("Auth.RoleDelete", role="shop")
+    member.root.put(b"/shop/a")
+    assert watch.next().events
+    member.root.call("Auth.RoleDelete", role="narrow")
+    member.root.put(b"/shop/a")
+    assert watch.next().canceled
+
+
 @pytest.mark.long
 def test_a_watch_ends_with_the_token_that_was_the_password(provider, member):
     session = accounts.token(member.client(), "token", provider.token(exp=time.time() + 3))
@@ -136,7 +175,10 @@ def test_a_workload_must_reconnect_when_its_certificate_expires(secure):
     files = secure.authority.issue("api", hosts="URI:spiffe://a.org/shop/api")
     secure.authority.openssl("ca", "-config", "conf", "-batch", "-notext", "-in", "api.csr", "-out", "api.crt", "-subj", "/CN=short",
                              "-extfile", "extensions", "-enddate", time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + 4)))
-    client = secure.client(files)
-    assert rejection(client) is None
+    client, watcher = secure.client(files), secure.client(files)
+    assert rejection(client) is None and rejection(watcher) is None
     assert eventually(lambda: rejection(client)) == BAD_TOKEN
+    watch = WatchStream(watcher)
+    watch.create(b"/shop/a")
+    assert watch.ended() == ("UNAVAILABLE", BAD_TOKEN[1])
     eventually(lambda: rejection(client)[0] == "UNAVAILABLE")

@@ -21,8 +21,6 @@ package struct HookNotes {
     var hasRead = false
     /// Whether it has read metadata of the call. Its result is then valid only for this call.
     var hasReadMetadata = false
-    /// Whether it has counted the request. A denial may then be a limit, and not a lack of permission.
-    package var hasCounted = false
     /// Secret values that it has read from the store.
     var secretsRead = SecretsRead()
     /// Whether it has got a secret value, from the store or from the request. What it writes then counts as secret.

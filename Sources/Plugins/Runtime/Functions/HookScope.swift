@@ -11,6 +11,8 @@ package final class HookScope {
     let onSinkCapacity: (@Sendable () -> Void)?
     /// Whether its hooks only evaluate dry runs. They then change nothing outside their VM, and are not counted.
     let isDryRun: Bool
+    /// Whether a dry run counts from zero, so that no limit is reached.
+    package var ignoresCounts = false
 
     /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
     /// suspended before it reads the store, and runs again later from the beginning

@@ -28,8 +28,7 @@ enum StateFunctions {
                 throw HostError("the value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum.value
-            context.scope.notes.hasCounted = true
-            call.push(sum.value)
+            call.push(context.scope.ignoresCounts ? amount : sum.value)
             isKept = sum.isKept
         }
         guard isKept else {

@@ -39,8 +39,7 @@ enum StoreFunctions {
                 throw HostError("the stored value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum
-            context.scope.notes.hasCounted = true
-            call.push(sum)
+            call.push(context.scope.ignoresCounts ? amount : sum)
         }
     }
 
@@ -58,12 +57,11 @@ enum StoreFunctions {
         // The keys of an expired lease end in any case, so a limit could only drop what scripts add to that.
         let isExempt = context.role == .request && context.scope.identity === PluginIdentity.member
         let isWithin =
-            isExempt
+            isExempt || context.scope.ignoresCounts
             || environment.rates.take(
                 Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members,
                 counts: !context.scope.isDryRun, environment.clock)
         context.scope.sum = isWithin ? 1 : 0
-        context.scope.notes.hasCounted = true
         call.push(isWithin)
     }
 }

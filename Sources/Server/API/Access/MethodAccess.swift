@@ -92,6 +92,10 @@ extension SignedInUser {
     /// - Throws: `permissionDenied`. Errors of a message that cannot be decoded are left to its service.
     func check(_ method: Method, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
         if permissions.isRoot { return }
+        // Everybody with an account at the provider gets this far, and could otherwise create and revoke leases.
+        if roles.isEmpty, caller.externalRoles != nil, method != .whoAmI, method != .consoleViewer {
+            throw .permissionDenied
+        }
         // Decoded as in the service: two decoders could disagree about an unusual message.
         if method == .alarm {
             let request: Etcdserverpb_AlarmRequest? = try? decodeMessage(message)

@@ -156,6 +156,7 @@ final class ObserveCall: CallHandler, RangeSubscriber, ReviewedStream {
     }
 
     func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
+        if case .success(let access) = access { access.update(&caller) }
         range?.withUnsafeBytes { bytes in
             guard let range = try? RangeRequestView(bytes) else { return }
             let watch = PluginOp(kind: .watch, key: range.key.array, rangeEnd: range.rangeEnd.array)

@@ -62,6 +62,7 @@ final class ConsoleCall: CallHandler, ReviewedStream {
     }
 
     func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
+        if case .success(let access) = access { access.update(&caller) }
         var status = access.rejection(of: PluginRequest(rpc: .status))
         if status == nil, let user = try? access.get().user {
             status = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))

@@ -30,9 +30,16 @@ struct CurrentAccess {
         // No client has made a request, so the hooks must have no side effects.
         let chain = gate.dryRunPlugins
         chain.beginRequest()
+        // A limit on new streams must neither end this one, nor hide the denial of a later hook.
+        chain.scope.ignoresCounts = true
+        defer { chain.scope.ignoresCounts = false }
         guard case .deny = chain.authorize(request, identity) else { return nil }
-        if chain.records.last?.verdict == .error { return .invalidToken }
-        return chain.scope.notes.hasCounted ? nil : .permissionDenied
+        return chain.records.last?.verdict == .error ? .invalidToken : .permissionDenied
+    }
+
+    /// The plugins may now map the credential to other roles. Later changes of roles must be checked against those.
+    func update(_ caller: inout Caller?) {
+        if let current = user?.caller, current.principal != caller?.principal { caller = current }
     }
 }
 
@@ -88,6 +95,13 @@ final class AccessReview {
         if let entry = entries[ObjectIdentifier(call)], holder == nil || entry.tokenHolder != nil { return }
         entries[ObjectIdentifier(call)] = Entry(call, stream, tokenHolder: holder, generation: gate.generation)
         scheduleTick()
+    }
+
+    /// Whether the rejected credential of a call was once valid, so that a new stream may have a new one.
+    func hasOutlivedCredential(_ call: ServerCall) -> Bool {
+        if let entry = entries[ObjectIdentifier(call)] { return entry.tokenHolder == nil }
+        guard call.bearerToken == nil, let certificate = call.workload else { return false }
+        return certificate.expires <= timeSince1970().inSeconds
     }
 
     func remove(_ call: ServerCall) { entries[ObjectIdentifier(call)] = nil }

@@ -26,6 +26,8 @@ extension RequestPath {
             rule = "\(status.message); auth.anonymous-status-and-keepalive allows this call, as older etcd did"
         } else if user == nil || status != .permissionDenied {
             rule = status.message
+        } else if user?.caller.externalRoles?.names.isEmpty == true {
+            rule = "the plugins map this user to no role"
         } else if subject.key.isEmpty {
             rule = "only a user with role root may do this"
         } else {

@@ -92,7 +92,9 @@ final class WatchStream: CallHandler, WatcherStream {
         let place = order.enter()
         path.admit(call, .watch, bytes) { [self] admitted, rejection, _ in
             evaluated(place) { [self] in
-                if let rejection {
+                if rejection == .invalidToken, path.accessReview?.hasOutlivedCredential(call) == true {
+                    endAccess(.invalidToken)
+                } else if let rejection {
                     rejectCreation((admitted.trail?.shown(rejection) ?? rejection).description)
                 } else {
                     create(request, for: admitted.caller)
@@ -398,6 +400,7 @@ extension WatchStream: ReviewedStream {
 
     private func review(_ watcher: Watcher, _ access: CurrentAccess) {
         guard call.isOpen, let range = hub.group(of: watcher) else { return }
+        access.update(&watcher.caller)
         var op = PluginOp(kind: .watch, key: range.key.array, rangeEnd: range.rangeEnd.array)
         op.revision = watcher.requestedRevision
         op.previousKV = watcher.variant.withPrevious

@@ -19,8 +19,8 @@ final class Watcher {
     let id: Int64
     /// The stream refers to the watcher too, until the watcher ends or the stream closes.
     let stream: any WatcherStream
-    /// The user who created it, as it was then; nil if authentication was off.
-    let caller: Caller?
+    /// The user who created it, as it was then or as the plugins have mapped it since; nil if authentication was off.
+    var caller: Caller?
     /// The start revision in the client's request; 0 means only new events.
     let requestedRevision: Int64
     var nextRevision: Int64
