@@ -115,7 +115,7 @@ def test_a_new_watch_on_a_stream_whose_token_has_ended_can_resume(provider, memb
     watch = WatchStream(member.client(), bearing(provider.token()))
     watch.open(b"/shop/a")
     provider.rotate("second")
-    assert rejection(member.client(), provider.token()) is None
+    assert rejection(member.client(), provider.token(), b"/shop/c") is None
     watch.create(b"/shop/b")
     with pytest.raises(AssertionError, match="the stream ended"):
         watch.next()
@@ -180,5 +180,5 @@ def test_a_workload_must_reconnect_when_its_certificate_expires(secure):
     assert eventually(lambda: rejection(client)) == BAD_TOKEN
     watch = WatchStream(watcher)
     watch.create(b"/shop/a")
-    assert watch.ended() == ("UNAVAILABLE", BAD_TOKEN[1])
+    assert watch.ended() == ("UNAVAILABLE", "moonraft: the access of this stream has ended")
     eventually(lambda: rejection(client)[0] == "UNAVAILABLE")

@@ -412,6 +412,9 @@ extension WatchStream: ReviewedStream {
     /// etcd's clients for Go and Java give up a watch after UNAUTHENTICATED. After UNAVAILABLE they open a new stream, for
     /// which they log in again, and resume.
     private func endAccess(_ status: RPCStatus) {
-        call.finish(status == .invalidToken ? RPCStatus(.unavailable, status.message) : status)
+        guard status == .invalidToken else { return call.finish(status) }
+        // A client that cannot log in gives up at a message about its token, although it may have a new certificate.
+        let message = call.bearerToken == nil ? "moonraft: the access of this stream has ended" : status.message
+        call.finish(RPCStatus(.unavailable, message))
     }
 }
