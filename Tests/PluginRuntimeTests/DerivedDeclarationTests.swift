@@ -110,6 +110,25 @@ struct DerivedDeclarationTests {
         #expect(try push(first + "order = 1\n" + second + "order = 2\n").count == 1)
     }
 
+    @Test func anotherPluginCannotChangeADerivedWrite() throws {
+        _ = try deriving("p", "/d/", from: "/s/")
+        try fixture.package(
+            "stamp", manifest: "hooks = [\"admit_mutate\"]\nwrites = [\"/log/\"]",
+            lua: "return { admit_mutate = function(req) for _, op in req:ops() do op:set_value('stamped') end end }")
+        try fixture.write(
+            "plugins/p/tests/stamp_test.lua",
+            """
+            test("stamp", function(t)
+              local p = t.plugin{ with = { { name = "stamp" } } }
+              t.allowed(p:write{ rpc = "put", key = "/s/1", value = "" })
+              t.allowed(p:job("build"))
+              t.equal({ p:kv_get("/s/1"), (p:kv_get("/d/k")) }, { "stamped", "1" })
+            end)
+            """)
+        let report = try PluginTestRunner.run(path: fixture.root + "/plugins/p")
+        #expect(report.succeeded, "\(report.failures)")
+    }
+
     @Test func limitsOnClientsDropNoWritesOfExpiriesOrRebuilds() throws {
         _ = try deriving("p", "/d/", from: "/s/")
         _ = try writing("bin", "/bin/", on: "/s/", priority: 1)

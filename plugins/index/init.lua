@@ -1,5 +1,5 @@
 -- Each binding derives one prefix from one source: with an entry for each key, or with a total for each group.
-local entries, totals = require("index.entries"), require("index.totals")
+local entries, steps, totals = require("index.entries"), require("index.steps"), require("index.totals")
 local M, conf, keeper = { jobs = {} }, nil, nil
 
 function M.init(configuration)
@@ -10,10 +10,19 @@ function M.init(configuration)
   if conf.sum and conf.kind ~= "sum" then return false, 'sum needs kind = "sum"' end
 end
 
+local function deletes_whole_source(op)
+  if op.kind ~= "delete_range" or not op.range_end or op.key > conf.source then return false end
+  return (op.range_end == "\0" or op.range_end >= steps.range_end(conf.source)) and op:will_run()
+end
+
 function M.admit_mutate(req)
-  local change, finish = keeper.follow(conf)
+  local change, clear, finish = keeper.follow(conf)
   for _, op in req:ops() do
-    for pair in op:deleted(conf.source) do change(pair, nil) end
+    if deletes_whole_source(op) then
+      clear()
+    else
+      for pair in op:deleted(conf.source) do change(pair, nil) end
+    end
     if op.kind == "put" and op:within(conf.source) and not op.ignore_value and op:will_run() then
       local problem = change(op:previous(), op)
       if problem then return false, problem end
@@ -22,6 +31,14 @@ function M.admit_mutate(req)
   return finish()
 end
 
-function M.jobs.build(run) return keeper.build(conf, run.cursor) end
+local function has_keys(prefix) return kv.count{ prefix = prefix, limit = 1 } > 0 end
+
+function M.jobs.build(run)
+  -- With the two prefixes swapped by mistake, the first build would delete the clients' data.
+  if not run.previous_version and not run.cursor and not has_keys(conf.source) and has_keys(conf.prefix) then
+    return nil, "the prefix has keys and the source has none; are they swapped? The build waits for a key in the source"
+  end
+  return keeper.build(conf, run.cursor)
+end
 
 return M

@@ -16,7 +16,7 @@ end
 
 local function in_use(conf) return ("this %s is in use"):format(conf.by or "name") end
 
--- Returns a function that takes each change of a request, and one that decides about the request.
+-- Returns a function that takes each change of a request, one for a delete of the whole source, and one that decides.
 function M.follow(conf)
   local claims = {}
 
@@ -34,6 +34,11 @@ function M.follow(conf)
     end
   end
 
+  local function clear()
+    kv.delete{ prefix = conf.prefix }
+    claims = {}
+  end
+
   -- After all changes, so a transaction can swap two values.
   local function finish()
     if conf.kind ~= "unique" or not next(claims) then return end
@@ -43,7 +48,7 @@ function M.follow(conf)
     end
   end
 
-  return change, finish
+  return change, clear, finish
 end
 
 -- Removes wrong entries, and then adds missing ones. Right entries stay, so readers keep them during a rebuild.

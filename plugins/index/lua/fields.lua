@@ -32,6 +32,7 @@ function M.group(conf, pair)
   if conf.by_segment then value = segment(pair.key:sub(#conf.source + 1), conf.by_segment) end
   if value == nil then return nil, problem end
   if type(value) == "table" then return nil, conf.by .. " must be a string, a number or a boolean" end
+  if value == math.huge or value == -math.huge then return nil, conf.by .. " is too large a number" end
   if type(value) == "number" then value = math.tointeger(value) or json.encode(value) end
   local name = conf.ignore_case and tostring(value):lower() or tostring(value)
   if #name > MAX_NAME_BYTES then return "%sha256-" .. hash.sha256(name) end

@@ -6,12 +6,14 @@ local MAX_CURSOR_BYTES = 4096
 
 function M.within(cursor, start) return cursor ~= nil and cursor:sub(1, #start) == start end
 
+-- The first key after a prefix. UTF-8 has no byte 255.
+function M.range_end(prefix) return prefix:sub(1, -2) .. string.char(prefix:byte(-1) + 1) end
+
 -- Visits the next pairs below the prefix `start`, and returns the cursor, or nil at the end. `visit` may return the number of
 -- further bytes that it has read.
 function M.next(start, cursor, visit)
-  local range_end = start:sub(1, -2) .. string.char(start:byte(-1) + 1) -- UTF-8 has no byte 255.
   local keys, bytes = 0, 0
-  for pair in kv.pairs{ key = cursor or start, range_end = range_end } do
+  for pair in kv.pairs{ key = cursor or start, range_end = M.range_end(start) } do
     keys, bytes = keys + 1, bytes + #pair.key + #pair.value + (visit(pair) or 0)
     if (keys >= STEP_KEYS or bytes >= STEP_BYTES) and #pair.key < MAX_CURSOR_BYTES then return pair.key .. "\0" end
   end

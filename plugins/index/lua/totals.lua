@@ -28,7 +28,7 @@ local function write(conf, differences)
   end
 end
 
--- Returns a function that takes each change of a request, and one that writes the totals.
+-- Returns a function that takes each change of a request, one for a delete of the whole source, and one that writes.
 function M.follow(conf)
   local differences, position = {}, kv.get(position_key(conf))
 
@@ -38,7 +38,13 @@ function M.follow(conf)
     return after and count(conf, differences, after, factor)
   end
 
-  return change, function() write(conf, differences) end
+  local function clear()
+    kv.delete{ prefix = conf.prefix }
+    if position then kv.put(position.key, position.value) end
+    differences = {}
+  end
+
+  return change, clear, function() write(conf, differences) end
 end
 
 -- Removes the old totals, and then counts. A small source needs one step, so its readers never see a partial total.

@@ -111,6 +111,36 @@ test("an index can be the source of another one", function(t)
   t.equal(p:kv_get("/n/a"), "2")
 end)
 
+test("a delete of the whole source has no limit", function(t)
+  local stored = {}
+  for n = 1, 1001 do stored["/s/" .. n], stored["/d/" .. n .. "/" .. n] = "", "/s/" .. n end
+  local p = index(t, { by_segment = 1 }, { kv = stored })
+  t.allowed(p:write{ rpc = "delete_range", key = "/s/", range_end = "/s0" })
+  t.equal(p:kv_get("/d/7/7"), nil)
+end)
+
+test("a delete of the whole source keeps the position of a rebuild, and a smaller one the other keys", function(t)
+  local p = index(t, { kind = "count" }, { kv = { ["/d/%position"] = "/s/x" } })
+  for _, name in ipairs{ "a", "b", "c" } do t.allowed(put(p, name, 0)) end
+  t.allowed(p:write{ rpc = "delete_range", key = "/s/", range_end = "/s/b" })
+  t.allowed(p:write{ rpc = "delete_range", key = "/s/c", range_end = "\0" })
+  t.equal(p:kv_get("/d/total"), "1")
+  t.allowed(p:write{ rpc = "delete_range", key = "/s/", range_end = "\0" })
+  t.equal(p:kv_get("/d/total"), nil)
+  t.equal(p:kv_get("/d/%position"), "/s/x")
+end)
+
+test("swapped prefixes delete no data", function(t)
+  local p = index(t, { by = "f" }, { kv = { ["/d/ann"] = "data" } })
+  t.denied(p:job("build"), "invalid_argument", "swapped")
+  t.equal(p:kv_get("/d/ann"), "data")
+end)
+
+test("a stored number that overflows does not stop the build", function(t)
+  local p = index(t, { by = "f" }, { kv = { ["/s/1"] = '{"f": 1e999}' } })
+  t.equal(p:job("build").findings, { { key = "/s/1", text = "f is too large a number" } })
+end)
+
 test("mistakes in the configuration", function(t)
   t.raises(function() index(t, {}) end, "needs by or by_segment")
   t.raises(function() index(t, { by = "f", by_segment = 1 }) end, "not both")

@@ -50,6 +50,14 @@ enum RequestFunctions {
         guard !(scope.request.endsLease || scope.request.isForced) || before.author != nil else {
             throw HostError("the keys of a lease cannot be changed")
         }
+        // A change would leave the prefix ready and wrong, and an error would stop its rebuild.
+        if let author = before.author, author.id != context.plugin.author.id,
+            context.plugin.derivedInSet.contains(where: {
+                $0.plugin == author.id && before.key.starts(with: $0.derived.prefix)
+            })
+        {
+            return
+        }
         let kind = scope.request.ops[index].kind
         func only(_ kinds: PluginOp.Kind...) throws(HostError) {
             guard kinds.contains(kind) else { throw HostError("an op of this kind has no such setter") }
