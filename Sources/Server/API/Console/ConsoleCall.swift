@@ -63,13 +63,13 @@ final class ConsoleCall: CallHandler, ReviewedStream {
 
     func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
         if case .success(let access) = access { access.update(&caller) }
-        var status = access.rejection(of: PluginRequest(rpc: .status))
-        if status == nil, let user = try? access.get().user {
+        var status: RPCStatus?
+        if let user = try? access.get().user {
             status = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))
-        } else if status == nil, method == .consoleActivity {
+        } else if !path.access.isAuthEnabled, method == .consoleActivity {
             status = path.administratorRejection(call, isOnlyAsking: true)
         }
-        if let status { call.finish(status) }
+        if let status = status ?? access.rejection(of: PluginRequest(rpc: .status)) { call.finish(status) }
     }
 
     func draining(_ call: ServerCall) { call.finish(.serverStopped) }
