@@ -62,9 +62,10 @@ enum ReferenceLists {
             `print` and the three functions of `os` work everywhere, `require` at file scope and in `init`.
 
             """
-            + sections.map { name, functions in
-                "\n## \(name)\n\n" + table(["Function", "Meaning", "May be called", "Capability"], functions.map(row))
-            }.joined()
+                + sections.map { name, functions in
+                    "\n## \(name)\n\n"
+                        + table(["Function", "Meaning", "May be called", "Capability"], functions.map(row))
+                }.joined()
     }
 
     private static func row(_ function: HostFunction.Definition) -> [String] {
